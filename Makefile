@@ -111,8 +111,8 @@ helm: helm-lint ## Puts the Helm chart through its life on a real control plane,
 	tests/kubernetes/helm
 	tests/kubernetes/compose
 
-helm-lint: ## Checks the Helm chart (needs micromamba).
-	tools=$$(tests/kubernetes/fetch-helm) && $$tools/helm lint --strict packaging/helm --set image=kvorum
+helm-lint: ## Lints and renders the Helm chart with Helm 3 and 4 (needs micromamba).
+	tests/chart/run
 
 kubeadm: ## Types the steps for kubeadm in docs/operate/kubernetes.md, with the real kubeadm, as root (needs micromamba).
 	$(TEST_PROGRAMS)

@@ -1,11 +1,11 @@
-# docs/operate/helm.md explains these values.
+# docs/operate/helm.md explains these values, and docs/operate/bitnami.md those of Bitnami's chart that are accepted too.
 
 # Required: none is published. `make image IMAGE=...` builds one.
 image: ""
 imagePullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# The voters: 3, 5 or 7. Change this by one step, and in an upgrade of its own.
+# The voters: 3, 5 or 7, or 1 for development.
 replicas: 3
 # Members without a vote, behind a service of their own.
 observers: 0
@@ -19,20 +19,36 @@ extraVolumes: []
 extraVolumeMounts: []
 
 autopilot:
-  # A Secret with the key `autopilot-secret`. Without one, the chart makes it once.
+  # The proof for joining. Either a Secret with the key `autopilot-secret`,
   existingSecret: ""
+  # or at least 16 characters. With neither, `helm install` draws one, and `helm template` fails.
+  secret: ""
+
+rbac:
+  # A Role that lets the voters read the size of their StatefulSet, so that they leave the cluster in a shrink.
+  create: true
+  # With `create: false`: you have granted that yourself.
+  provided: false
+
+# Empty: the namespace's default account, or the one that is created.
+serviceAccountName: ""
+serviceAccount: {create: false, annotations: {}}
 
 auth:
   # Adds the user root, and keeps authentication on.
   enabled: false
-  # The first password of root. Empty: a random one.
+  # The password of root. Empty: `helm install` draws one, and `helm template` fails.
   rootPassword: ""
   existingSecret: ""
   existingSecretKey: root-password
+  # AuthRevision of `kvorumctl auth status`: root gets the password in the Secret, once. 0: never.
+  resetAtRevision: 0
 
 tls:
-  # For clients and between members. It cannot be changed after the install.
+  # For clients and between members.
   enabled: false
+  # A running cluster goes through allow, prefer and require, with an upgrade for each.
+  mode: require
   # Either a Secret with tls.crt, tls.key and ca.crt,
   existingSecret: ""
   # or an issuer of cert-manager that fills in ca.crt, such as {kind: Issuer, name: my-ca}.
@@ -61,9 +77,11 @@ restore:
   identitySecret: ""
 
 persistence:
+  # false: a member loses its data with its pod. For development.
+  enabled: true
   # At least 1.6 times --quota-backend-bytes (2 GiB), and 1 GiB more.
   size: 8Gi
-  # Empty: the default class. "-": none.
+  # Empty: global.storageClass, global.defaultStorageClass, or the default class. "-": none.
   storageClass: ""
 
 resources:
@@ -72,7 +90,20 @@ resources:
 
 service:
   type: ClusterIP
+  # The pods listen on 2379 whatever this is.
+  port: 2379
+  labels: {}
   annotations: {}
+  ipFamilyPolicy: ""
+  ipFamilies: []
+  # For NodePort and LoadBalancer. 0: any port.
+  nodePort: 0
+  externalTrafficPolicy: ""
+  # For LoadBalancer.
+  loadBalancerClass: ""
+  loadBalancerSourceRanges: []
+  # The service NAME-peers, which gives each pod its DNS name. The suffix cannot be changed after the install.
+  headless: {nameSuffix: peers, annotations: {}}
 
 networkPolicy:
   enabled: false
@@ -86,16 +117,26 @@ metrics:
   prometheusRule: {enabled: false, labels: {}}
   dashboard: {enabled: false, labels: {grafana_dashboard: "1"}}
 
+# forbid: each voter needs a node of its own. allow: voters share nodes if there are too few.
+# auto: forbid in a new release, while an existing one keeps its rule. Under `helm template`, choose one of the others.
+sharedNodes: auto
+# Voters read their zone from their Node, by a ClusterRole. For a Kubernetes that does not label pods with their zone.
+zoneFromNode: false
 # DoNotSchedule insists on an even spread over zones, and needs a zone label on the nodes.
 zoneSpread: ScheduleAnyway
 nodeSelector: {}
 tolerations: []
 affinity: {}
 priorityClassName: ""
-serviceAccountName: ""
+pdb: {create: true}
+terminationGracePeriodSeconds: 300
+# Changes to the probes' timing, such as {periodSeconds: 5}.
+livenessProbe: {}
+readinessProbe: {}
 podAnnotations: {}
 podLabels: {}
-# On OpenShift, set the three ids to null.
+# Leaves out the three ids below, so that OpenShift assigns them.
+arbitraryIds: false
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 65534
@@ -104,5 +145,10 @@ podSecurityContext:
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: {type: RuntimeDefault}
 
+# For all objects but the volume claims.
+commonLabels: {}
+commonAnnotations: {}
+# Objects are called RELEASE-kvorum. These replace "kvorum", or the whole name.
+nameOverride: ""
 fullnameOverride: ""
 clusterDomain: cluster.local

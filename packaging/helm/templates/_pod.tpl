@@ -1,123 +1,140 @@
 {{/*
-The template of a component's pods. Nothing in it depends on `replicas`: a change of size must not restart the members that
-stay, or they would lose the quorum.
+The template of a component's pods. It and its parts take `root` and `component`. Nothing in it depends on `replicas`, so a change
+of size restarts no member.
 */}}
 {{- define "kvorum.pod" -}}
-{{- $component := .component -}}
-{{- with .root -}}
-{{- $name := include "kvorum.name" . -}}
+{{- $values := .root.Values -}}
+{{- $selector := include "kvorum.componentSelector" . | fromYaml -}}
 metadata:
   labels:
-    {{- include "kvorum.selector" . | nindent 4 }}
-    app.kubernetes.io/component: {{ $component }}
-    {{- with .Values.podLabels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
-  {{- with .Values.podAnnotations }}
+    {{- merge $selector ($values.podLabels | default dict) ($values.commonLabels | default dict) | toYaml | nindent 4 }}
+  {{- with merge dict ($values.podAnnotations | default dict) ($values.commonAnnotations | default dict) }}
   annotations: {{ toJson . }}
   {{- end }}
 spec:
   # A service called kvorum or etcd would set variables that are taken for flags.
   enableServiceLinks: false
+  serviceAccountName: {{ include "kvorum.serviceAccountName" .root | quote }}
   automountServiceAccountToken: false
-  securityContext: {{ toJson .Values.podSecurityContext }}
-  {{- range $field := list "serviceAccountName" "priorityClassName" "imagePullSecrets" "nodeSelector" "tolerations" "affinity" }}
-  {{- with get $.root.Values $field }}
-  {{ $field }}: {{ toJson . }}
+  # In a shrink, a voter runs until it is removed from the cluster. Any other stop is quick.
+  terminationGracePeriodSeconds: {{ $values.terminationGracePeriodSeconds | default 300 | int }}
+  securityContext: {{ include "kvorum.podSecurityContext" .root }}
+  {{- with (include "kvorum.image" .root | fromYaml).pullSecrets }}
+  imagePullSecrets: {{ toJson . }}
   {{- end }}
-  {{- end }}
-  topologySpreadConstraints:
-    {{- range $key, $rule := dict "kubernetes.io/hostname" "DoNotSchedule" "topology.kubernetes.io/zone" .Values.zoneSpread }}
-    - topologyKey: {{ $key }}
-      whenUnsatisfiable: {{ $rule }}
-      maxSkew: 1
-      nodeTaintsPolicy: Honor
-      labelSelector:
-        matchLabels:
-          {{- include "kvorum.selector" $.root | nindent 10 }}
-          app.kubernetes.io/component: {{ $component }}
-    {{- end }}
+  {{- include "kvorum.placement" . | nindent 2 }}
   containers:
-    - name: kvorum
-      image: {{ required "image is needed: `make image IMAGE=...` builds one" .Values.image | quote }}
-      imagePullPolicy: {{ .Values.imagePullPolicy }}
-      command: [kvorum]
-      args:
-        {{- include "kvorum.flags" . | nindent 8 }}
-        {{- if eq $component "observer" }}
-        - --observer
-        {{- end }}
-        {{- range .Values.extraArgs }}
-        - {{ quote . }}
-        {{- end }}
-      env:
-        - name: POD_NAME
-          valueFrom: {fieldRef: {fieldPath: metadata.name}}
-        - name: INITIAL_CLUSTER
-          valueFrom: {configMapKeyRef: {name: {{ $name }}-members, key: initial-cluster}}
-        {{- if .Values.tls.enabled }}
-        # For `kubectl exec POD -- kvorumctl`.
-        - {name: ETCDCTL_CACERT, value: /etc/kvorum/tls/ca.crt}
-        - {name: ETCDCTL_CERT, value: /etc/kvorum/tls/tls.crt}
-        - {name: ETCDCTL_KEY, value: /etc/kvorum/tls/tls.key}
-        {{- end }}
-        {{- range .Values.extraEnv }}
-        - {{ toJson . }}
-        {{- end }}
-      {{- with .Values.backup.existingSecret }}
-      envFrom: [secretRef: {name: {{ quote . }}}]
-      {{- end }}
-      ports:
-        - {name: client, containerPort: 2379}
-        - {name: peer, containerPort: 2380}
-        - {name: metrics, containerPort: 2381}
-      # A member is live while it reads its data, waits for its peers or restores, so it needs no startup probe.
-      livenessProbe:
-        httpGet: {path: /livez, port: metrics}
-        periodSeconds: 10
-        timeoutSeconds: 10
-        failureThreshold: 6
-      readinessProbe:
-        httpGet: {path: /readyz, port: metrics}
-        periodSeconds: 2
-        timeoutSeconds: 5
-        failureThreshold: 3
-      resources: {{ toJson .Values.resources }}
-      securityContext:
-        allowPrivilegeEscalation: false
-        readOnlyRootFilesystem: true
-        capabilities: {drop: [ALL]}
-      volumeMounts:
-        - {name: data, mountPath: /var/lib/kvorum}
-        - {name: tmp, mountPath: /tmp}
-        {{- range $volume, $_ := include "kvorum.secrets" . | fromYaml }}
-        - {name: {{ $volume }}, mountPath: /etc/kvorum/{{ $volume }}, readOnly: true}
-        {{- end }}
-        {{- range .Values.extraVolumeMounts }}
-        - {{ toJson . }}
-        {{- end }}
+    - {{ include "kvorum.container" . | indent 6 | trim }}
   volumes:
-    - {name: tmp, emptyDir: {}}
-    {{- range $volume, $secret := include "kvorum.secrets" . | fromYaml }}
-    - {name: {{ $volume }}, secret: {secretName: {{ quote $secret }}}}
-    {{- end }}
-    {{- range .Values.extraVolumes }}
-    - {{ toJson . }}
-    {{- end }}
-{{- end -}}
+    {{- include "kvorum.volumes" . | nindent 4 }}
 {{- end -}}
 
-{{/* The folders below /etc/kvorum, each with its Secret. */}}
-{{- define "kvorum.secrets" -}}
-{{- $name := include "kvorum.name" . -}}
-autopilot: {{ .Values.autopilot.existingSecret | default (printf "%s-autopilot" $name) | quote }}
-{{- if .Values.auth.enabled }}
-auth: {{ .Values.auth.existingSecret | default (printf "%s-auth" $name) | quote }}
+{{/* True for pods that ask the API server. */}}
+{{- define "kvorum.hasToken" -}}
+{{ if eq .component "voter" }}{{ include "kvorum.hasRole" .root }}{{ end }}
+{{- end -}}
+
+{{- define "kvorum.placement" -}}
+{{- $values := .root.Values -}}
+{{- $selector := dict "matchLabels" (include "kvorum.componentSelector" . | fromYaml) -}}
+{{- $affinity := $values.affinity | default dict | deepCopy -}}
+{{- /* An even spread is not enough: it leaves a drained node out of the count. */ -}}
+{{- if and (eq .component "voter") (eq (include "kvorum.sharedNodes" .root) "forbid") -}}
+  {{- $required := "requiredDuringSchedulingIgnoredDuringExecution" -}}
+  {{- $rules := $affinity.podAntiAffinity | default dict -}}
+  {{- $terms := append (get $rules $required | default list) (dict "topologyKey" "kubernetes.io/hostname" "labelSelector" $selector) -}}
+  {{- $_ := set $affinity "podAntiAffinity" (set $rules $required $terms) -}}
+{{- end -}}
+topologySpreadConstraints:
+  {{- range $key, $rule := dict "kubernetes.io/hostname" "DoNotSchedule" "topology.kubernetes.io/zone" $values.zoneSpread }}
+  - topologyKey: {{ $key }}
+    whenUnsatisfiable: {{ $rule }}
+    maxSkew: 1
+    nodeTaintsPolicy: Honor
+    labelSelector: {{ toJson $selector }}
+  {{- end }}
+{{- with $affinity }}
+affinity: {{ toJson . }}
 {{- end }}
-{{- if .Values.tls.enabled }}
-tls: {{ .Values.tls.existingSecret | default (printf "%s-tls" $name) | quote }}
+{{- range $field := list "priorityClassName" "nodeSelector" "tolerations" }}
+{{- with get $values $field }}
+{{ $field }}: {{ toJson . }}
 {{- end }}
-{{- with .Values.restore.identitySecret }}
-restore: {{ quote . }}
+{{- end }}
+{{- end -}}
+
+{{- define "kvorum.container" -}}
+{{- $values := .root.Values -}}
+{{- $image := include "kvorum.image" .root | fromYaml -}}
+name: kvorum
+image: {{ quote $image.reference }}
+imagePullPolicy: {{ $image.pullPolicy }}
+command: [kvorum]
+args:
+  {{- include "kvorum.flags" .root | nindent 2 }}
+  {{- if eq .component "observer" }}
+  - --observer
+  {{- end }}
+  {{- range $values.extraArgs }}
+  - {{ quote . }}
+  {{- end }}
+env:
+  {{- include "kvorum.env" . | nindent 2 }}
+{{- with $values.backup.existingSecret }}
+envFrom: [secretRef: {name: {{ quote . }}}]
+{{- end }}
+ports:
+  - {name: client, containerPort: 2379}
+  - {name: peer, containerPort: 2380}
+  - {name: metrics, containerPort: 2381}
+{{- range $field, $probe := include "kvorum.probes" . | fromYaml }}
+{{- $changes := get $values $field | default dict }}
+{{- if include "kvorum.notOff" $changes.enabled }}
+{{ $field }}: {{ merge (omit $changes "enabled") $probe | toJson }}
+{{- end }}
+{{- end }}
+resources: {{ toJson $values.resources }}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+volumeMounts:
+  - {name: data, mountPath: /var/lib/kvorum}
+  - {name: tmp, mountPath: /tmp}
+  {{- if include "kvorum.hasToken" . }}
+  - {name: kvorum-api-access, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
+  {{- end }}
+  {{- range $volume, $_ := include "kvorum.secrets" .root | fromYaml }}
+  - {name: {{ $volume }}, mountPath: /etc/kvorum/{{ $volume }}, readOnly: true}
+  {{- end }}
+  {{- range $values.extraVolumeMounts }}
+  - {{ toJson . }}
+  {{- end }}
+{{- end -}}
+
+{{/* A member is live while it reads its data, waits for its peers or restores, so it needs no startup probe. */}}
+{{- define "kvorum.probes" -}}
+livenessProbe: {httpGet: {path: /livez, port: metrics}, periodSeconds: 10, timeoutSeconds: 10, failureThreshold: 6}
+readinessProbe: {httpGet: {path: /readyz, port: metrics}, periodSeconds: 2, timeoutSeconds: 5, failureThreshold: 3}
+{{- end -}}
+
+{{- define "kvorum.volumes" -}}
+- {name: tmp, emptyDir: {}}
+{{- if not (include "kvorum.notOff" .root.Values.persistence.enabled) }}
+- {name: data, emptyDir: {}}
+{{- end }}
+{{- if include "kvorum.hasToken" . }}
+- name: kvorum-api-access
+  projected:
+    sources:
+      - serviceAccountToken: {path: token, expirationSeconds: 3600}
+      - configMap: {name: kube-root-ca.crt, items: [{key: ca.crt, path: ca.crt}]}
+      - downwardAPI: {items: [{path: namespace, fieldRef: {apiVersion: v1, fieldPath: metadata.namespace}}]}
+{{- end }}
+{{- range $volume, $secret := include "kvorum.secrets" .root | fromYaml }}
+- {name: {{ $volume }}, secret: {secretName: {{ quote $secret }}}}
+{{- end }}
+{{- range .root.Values.extraVolumes }}
+- {{ toJson . }}
 {{- end }}
 {{- end -}}

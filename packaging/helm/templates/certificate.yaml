@@ -2,11 +2,7 @@
 {{- $name := include "kvorum.name" $ }}
 apiVersion: cert-manager.io/v1
 kind: Certificate
-metadata:
-  name: {{ $name }}
-  namespace: {{ quote $.Release.Namespace }}
-  labels:
-    {{- include "kvorum.labels" $ | nindent 4 }}
+{{ include "kvorum.metadata" (dict "root" $) }}
 spec:
   secretName: {{ $name }}-tls
   issuerRef: {{ toJson . }}

@@ -1,16 +1,13 @@
 {{- $name := include "kvorum.name" . -}}
 {{- $members := list -}}
-{{- range until (int .Values.replicas) -}}
+{{- range until (include "kvorum.replicas" . | int) -}}
 {{- $pod := printf "%s-%d" $name . -}}
 {{- $members = append $members (printf "%s=%s://%s.%s:2380" $pod (include "kvorum.scheme" $) $pod (include "kvorum.domain" $)) -}}
 {{- end -}}
+{{- $annotations := dict "kvorum/shared-nodes" (include "kvorum.sharedNodes" .) -}}
 # A member reads this list when it starts.
 apiVersion: v1
 kind: ConfigMap
-metadata:
-  name: {{ $name }}-members
-  namespace: {{ quote $.Release.Namespace }}
-  labels:
-    {{- include "kvorum.labels" $ | nindent 4 }}
+{{ include "kvorum.metadata" (dict "root" $ "name" (printf "%s-members" $name) "annotations" $annotations) }}
 data:
   initial-cluster: {{ join "," $members }}

@@ -4,14 +4,7 @@
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
-metadata:
-  name: {{ $name }}
-  namespace: {{ quote $.Release.Namespace }}
-  labels:
-    {{- include "kvorum.labels" $ | nindent 4 }}
-    {{- with .labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+{{ include "kvorum.metadata" (dict "root" $ "labels" .labels) }}
 spec:
   selector:
     matchLabels:
@@ -28,14 +21,7 @@ spec:
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
-metadata:
-  name: {{ $name }}
-  namespace: {{ quote $.Release.Namespace }}
-  labels:
-    {{- include "kvorum.labels" $ | nindent 4 }}
-    {{- with .labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+{{ include "kvorum.metadata" (dict "root" $ "labels" .labels) }}
 spec:
   {{- $.Files.Get "files/rules.yaml" | fromYaml | toYaml | nindent 2 }}
 {{- end }}
@@ -45,14 +31,7 @@ spec:
 ---
 apiVersion: v1
 kind: ConfigMap
-metadata:
-  name: {{ $name }}-dashboard
-  namespace: {{ quote $.Release.Namespace }}
-  labels:
-    {{- include "kvorum.labels" $ | nindent 4 }}
-    {{- with .labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+{{ include "kvorum.metadata" (dict "root" $ "name" (printf "%s-dashboard" $name) "labels" .labels) }}
 data:
   kvorum.json: {{ $.Files.Get "files/dashboard.json" | toJson }}
 {{- end }}

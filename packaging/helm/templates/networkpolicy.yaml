@@ -2,11 +2,7 @@
 {{- $name := include "kvorum.name" . }}
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
-metadata:
-  name: {{ $name }}
-  namespace: {{ quote $.Release.Namespace }}
-  labels:
-    {{- include "kvorum.labels" $ | nindent 4 }}
+{{ include "kvorum.metadata" (dict "root" $) }}
 spec:
   podSelector:
     matchLabels:

@@ -1,27 +1,23 @@
-{{- $name := include "kvorum.name" . -}}
-{{- $secrets := dict -}}
-{{- if not .Values.autopilot.existingSecret -}}
-{{- $_ := set $secrets "autopilot" (dict "key" "autopilot-secret" "value" "") -}}
-{{- end -}}
-{{- if and .Values.auth.enabled (not .Values.auth.existingSecret) -}}
-{{- $_ := set $secrets "auth" (dict "key" "root-password" "value" .Values.auth.rootPassword) -}}
-{{- end -}}
-{{- range $suffix, $secret := $secrets }}
-{{- $kept := lookup "v1" "Secret" $.Release.Namespace (printf "%s-%s" $name $suffix) | dig "data" $secret.key "" | b64dec }}
-{{- if and $kept $secret.value (ne $kept $secret.value) }}
-{{- fail (printf "auth.rootPassword counts only at first: run `kvorumctl user passwd root`, and edit the Secret %s-auth" $name) }}
-{{- end }}
+{{- /* The volumes outlive the release too. */ -}}
+{{- $keep := dict "helm.sh/resource-policy" "keep" -}}
+{{- if not .Values.autopilot.existingSecret }}
+{{- $name := printf "%s-autopilot" (include "kvorum.name" .) }}
+{{- $annotations := merge (dict "kvorum/shared-nodes" (include "kvorum.sharedNodes" .)) $keep }}
+{{- $remedy := "set autopilot.existingSecret or autopilot.secret, and sharedNodes=forbid (or allow, with fewer nodes than voters)" }}
 ---
 apiVersion: v1
 kind: Secret
-metadata:
-  name: {{ $name }}-{{ $suffix }}
-  namespace: {{ quote $.Release.Namespace }}
-  labels:
-    {{- include "kvorum.labels" $ | nindent 4 }}
-  annotations:
-    # The volumes outlive the release too.
-    helm.sh/resource-policy: keep
+{{ include "kvorum.metadata" (dict "root" . "name" $name "annotations" $annotations) }}
 data:
-  {{ $secret.key }}: {{ coalesce $kept $secret.value (randAlphaNum 32) | b64enc | quote }}
+  autopilot-secret: {{ include "kvorum.secretData" (dict "root" . "secret" $name "key" "autopilot-secret" "value" .Values.autopilot.secret "remedy" $remedy) }}
+{{- end }}
+{{- $password := include "kvorum.password" . | fromYaml }}
+{{- with $password.source }}
+{{- $remedy := printf "set %s.existingSecret or %s.rootPassword" . . }}
+---
+apiVersion: v1
+kind: Secret
+{{ include "kvorum.metadata" (dict "root" $ "name" $password.secret "annotations" $keep) }}
+data:
+  {{ $password.key }}: {{ include "kvorum.secretData" (merge (dict "root" $ "remedy" $remedy) $password) }}
 {{- end }}

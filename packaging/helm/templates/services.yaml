@@ -1,16 +1,29 @@
 {{- $name := include "kvorum.name" . -}}
+{{- $service := .Values.service -}}
+{{- /* The API server refuses a field that the type of service does not have. */ -}}
+{{- $families := list "ipFamilyPolicy" "ipFamilies" -}}
+{{- $fields := $families -}}
+{{- $nodePort := 0 -}}
+{{- if ne $service.type "ClusterIP" -}}
+  {{- $fields = append $fields "externalTrafficPolicy" -}}
+  {{- $nodePort = coalesce $service.nodePort ($service.nodePorts).client ($service.nodePorts).clientPort -}}
+{{- end -}}
+{{- if eq $service.type "LoadBalancer" -}}
+  {{- $fields = concat $fields (list "loadBalancerClass" "loadBalancerSourceRanges") -}}
+{{- end -}}
+{{- $labels := dict "app.kubernetes.io/component" "peers" -}}
 apiVersion: v1
 kind: Service
-metadata:
-  name: {{ $name }}-peers
-  namespace: {{ quote $.Release.Namespace }}
-  labels:
-    {{- include "kvorum.labels" $ | nindent 4 }}
-    app.kubernetes.io/component: peers
+{{ include "kvorum.metadata" (dict "root" . "name" (include "kvorum.headlessName" .) "labels" $labels "annotations" ($service.headless).annotations) }}
 spec:
   clusterIP: None
-  # Members must find each other before any is ready.
+  # Members must find each other before any is ready, and while they leave.
   publishNotReadyAddresses: true
+  {{- range $field := $families }}
+  {{- with get $service $field }}
+  {{ $field }}: {{ toJson . }}
+  {{- end }}
+  {{- end }}
   selector:
     {{- include "kvorum.selector" . | nindent 4 }}
   ports:
@@ -21,19 +34,21 @@ spec:
 ---
 apiVersion: v1
 kind: Service
-metadata:
-  name: {{ $name }}{{ $suffix }}
-  namespace: {{ quote $.Release.Namespace }}
-  labels:
-    {{- include "kvorum.labels" $ | nindent 4 }}
-  {{- with $.Values.service.annotations }}
-  annotations: {{ toJson . }}
-  {{- end }}
+{{ include "kvorum.metadata" (dict "root" $ "name" (print $name $suffix) "labels" $service.labels "annotations" $service.annotations) }}
 spec:
-  type: {{ $.Values.service.type }}
+  type: {{ $service.type }}
+  {{- range $field := $fields }}
+  {{- with get $service $field }}
+  {{ $field }}: {{ toJson . }}
+  {{- end }}
+  {{- end }}
   selector:
-    {{- include "kvorum.selector" $ | nindent 4 }}
-    app.kubernetes.io/component: {{ $component }}
+    {{- include "kvorum.componentSelector" (dict "root" $ "component" $component) | nindent 4 }}
   ports:
-    - {name: client, port: 2379}
+    - name: client
+      port: {{ include "kvorum.port" $ }}
+      targetPort: 2379
+      {{- if and $nodePort (eq $component "voter") }}
+      nodePort: {{ int $nodePort }}
+      {{- end }}
 {{- end }}

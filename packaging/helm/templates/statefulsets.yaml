@@ -1,30 +1,27 @@
+{{- include "kvorum.checkBitnamiValues" . -}}
 {{- include "kvorum.checkValues" . -}}
-{{- $name := include "kvorum.name" . -}}
+{{- include "kvorum.checkUpgrade" . -}}
+{{- $persistence := include "kvorum.persistence" . -}}
+{{- /* The next upgrade is checked against these. */ -}}
+{{- $annotations := dict "kvorum/persistence" $persistence "kvorum/tls-mode" (include "kvorum.tlsMode" .) -}}
 {{- range $component, $suffix := include "kvorum.components" . | fromYaml }}
-{{- $isVoter := eq $component "voter" }}
+{{- $name := print (include "kvorum.name" $) $suffix }}
+{{- $scope := dict "root" $ "component" $component }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
-metadata:
-  name: {{ $name }}{{ $suffix }}
-  namespace: {{ quote $.Release.Namespace }}
-  labels:
-    {{- include "kvorum.labels" $ | nindent 4 }}
-  {{- if $isVoter }}
-  annotations:
-    {{- include "kvorum.checkUpgrade" $ | nindent 4 }}
-  {{- end }}
+{{ include "kvorum.metadata" (dict "root" $ "name" $name "annotations" $annotations) }}
 spec:
-  replicas: {{ ternary $.Values.replicas $.Values.observers $isVoter }}
-  serviceName: {{ $name }}-peers
+  replicas: {{ ternary (include "kvorum.replicas" $) $.Values.observers (eq $component "voter") }}
+  serviceName: {{ include "kvorum.headlessName" $ }}
   # No pod is ready before a quorum runs. Updates still go one pod at a time.
   podManagementPolicy: Parallel
   selector:
     matchLabels:
-      {{- include "kvorum.selector" $ | nindent 6 }}
-      app.kubernetes.io/component: {{ $component }}
+      {{- include "kvorum.componentSelector" $scope | nindent 6 }}
   template:
-    {{- include "kvorum.pod" (dict "root" $ "component" $component) | nindent 4 }}
+    {{- include "kvorum.pod" $scope | nindent 4 }}
+  {{- with fromJson $persistence }}
   volumeClaimTemplates:
     - apiVersion: v1
       kind: PersistentVolumeClaim
@@ -32,22 +29,20 @@ spec:
         name: data
       spec:
         accessModes: [ReadWriteOnce]
-        resources: {requests: {storage: {{ $.Values.persistence.size }}}}
-        {{- with $.Values.persistence.storageClass }}
+        resources: {requests: {storage: {{ .size }}}}
+        {{- with .storageClass }}
         storageClassName: {{ trimPrefix "-" . | quote }}
         {{- end }}
+  {{- end }}
+{{- if include "kvorum.notOff" ($.Values.pdb).create }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
-metadata:
-  name: {{ $name }}{{ $suffix }}
-  namespace: {{ quote $.Release.Namespace }}
-  labels:
-    {{- include "kvorum.labels" $ | nindent 4 }}
+{{ include "kvorum.metadata" (dict "root" $ "name" $name) }}
 spec:
   maxUnavailable: 1
   selector:
     matchLabels:
-      {{- include "kvorum.selector" $ | nindent 6 }}
-      app.kubernetes.io/component: {{ $component }}
+      {{- include "kvorum.componentSelector" $scope | nindent 6 }}
+{{- end }}
 {{- end }}

@@ -1,0 +1,3 @@
+apiVersion: v2
+name: milvus
+version: 0.0.0

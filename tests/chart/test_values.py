@@ -1,0 +1,100 @@
+"""The chart's own values."""
+
+from rendering import CHART, MINIMAL, Case, Manifest, helm
+
+ALL_OBJECTS = (
+    "observers=1,auth.enabled=true,auth.rootPassword=abc,tls.enabled=true,tls.issuerRef.name=ca,networkPolicy.enabled=true,"
+    "metrics.serviceMonitor.enabled=true,metrics.prometheusRule.enabled=true,metrics.dashboard.enabled=true,"
+    "serviceAccount.create=true,zoneFromNode=true"
+)
+ENCRYPTED = "backup.url=s3://a,backup.recipients={age1a}"
+
+
+class Values(Case):
+    def test_the_chart_passes_the_linter(self) -> None:
+        helm("lint", "--strict", str(CHART), f"--set={MINIMAL},{ALL_OBJECTS}")
+
+    def test_two_renders_are_equal(self) -> None:
+        self.assertEqual(Manifest(MINIMAL, ALL_OBJECTS).objects, Manifest(MINIMAL, ALL_OBJECTS, "--is-upgrade").objects)
+
+    def test_a_render_that_would_draw_a_secret_names_the_value(self) -> None:
+        self.assert_refused("autopilot.existingSecret .* sharedNodes=forbid", "image=kvorum")
+        self.assert_refused("auth.existingSecret", MINIMAL, "auth.enabled=true")
+        self.assert_refused("auth.rbac.rootPassword", MINIMAL, "auth.rbac.create=true")
+
+    def test_a_change_of_size_restarts_no_pod(self) -> None:
+        one = Manifest(MINIMAL, "replicas=1").voters
+        self.assertEqual({**one, "replicas": 7}, Manifest(MINIMAL, "replicas=7").voters)
+
+    def test_voters_share_no_node_unless_it_is_allowed(self) -> None:
+        manifest = Manifest(MINIMAL, "observers=1")
+        term = {"topologyKey": "kubernetes.io/hostname", "labelSelector": manifest.voters["selector"]}
+        self.assertEqual(manifest.anti_affinity, [term])
+        self.assertNotIn("affinity", manifest.ours("StatefulSet")["my-kvorum-observers"]["spec"]["template"]["spec"])
+        self.assertEqual(Manifest("image=kvorum,autopilot.existingSecret=a,sharedNodes=forbid").anti_affinity, [term])
+        self.assertEqual(Manifest(MINIMAL, "sharedNodes=allow").anti_affinity, [])
+        own = "affinity.podAntiAffinity.requiredDuringSchedulingIgnoredDuringExecution[0].topologyKey=rack"
+        self.assertEqual(Manifest(MINIMAL, own).anti_affinity, [{"topologyKey": "rack"}, term])
+
+    def test_the_role_allows_one_read(self) -> None:
+        manifest = Manifest(MINIMAL)
+        rule = {"apiGroups": ["apps"], "resources": ["statefulsets/scale"], "resourceNames": ["my-kvorum"], "verbs": ["get"]}
+        self.assertEqual(manifest.ours("Role")["my-kvorum"]["rules"], [rule])
+        self.assertEqual(manifest.ours("ClusterRole"), {})
+
+    def test_the_token_goes_with_the_role_unless_that_is_provided(self) -> None:
+        for is_provided in (False, True):
+            manifest = Manifest(MINIMAL, f"rbac.create=false,rbac.provided={is_provided}")
+            self.assertEqual(manifest.ours("Role") | manifest.ours("RoleBinding"), {})
+            self.assertEqual("KVORUM_AUTOPILOT_STATEFULSET" in manifest.env, is_provided)
+            self.assertEqual(any("projected" in volume for volume in manifest.pod["volumes"]), is_provided)
+
+    def test_common_labels_and_annotations_reach_all_but_immutable_fields(self) -> None:
+        manifest = Manifest(MINIMAL, ALL_OBJECTS, "commonLabels.team=a,commonAnnotations.owner=b")
+        for item in [*manifest.objects, manifest.voters["template"]]:
+            self.assertEqual((item["metadata"]["labels"]["team"], item["metadata"]["annotations"]["owner"]), ("a", "b"))
+        self.assertEqual({**manifest.voters, "template": None}, {**Manifest(MINIMAL).voters, "template": None})
+
+    def test_the_service_has_its_fields(self) -> None:
+        settings = "type=LoadBalancer port=80 nodePort=30000 ipFamilies={IPv6} loadBalancerSourceRanges={::1/128} labels.a=b"
+        services = Manifest(MINIMAL, "nameOverride=db", *(f"service.{setting}" for setting in settings.split())).ours("Service")
+        self.assertEqual([service["spec"]["ipFamilies"] for service in services.values()], [["IPv6"], ["IPv6"]])
+        self.assertEqual(services["my-db"]["metadata"]["labels"]["a"], "b")
+        spec = services["my-db"]["spec"]
+        self.assertEqual((spec["type"], spec["loadBalancerSourceRanges"]), ("LoadBalancer", ["::1/128"]))
+        self.assertEqual(spec["ports"], [{"name": "client", "port": 80, "targetPort": 2379, "nodePort": 30000}])
+
+    def test_each_step_towards_tls_has_its_urls(self) -> None:
+        both = "http://0.0.0.0:2380,https://0.0.0.0:2380"
+        steps = [("allow", both, "http"), ("prefer", both, "https"), ("require", "https://0.0.0.0:2380", "https")]
+        for mode, listened, scheme in steps:
+            flags = Manifest(MINIMAL, f"tls.enabled=true,tls.existingSecret=a,tls.mode={mode}").container["args"]
+            self.assertIn(f"--listen-peer-urls={listened}", flags)
+            self.assertIn(f"--initial-advertise-peer-urls={scheme}://", " ".join(flags))
+
+    def test_without_persistence_there_are_no_claims(self) -> None:
+        manifest = Manifest(MINIMAL, "persistence.enabled=false")
+        self.assertNotIn("volumeClaimTemplates", manifest.voters)
+        self.assertIn({"name": "data", "emptyDir": {}}, manifest.pod["volumes"])
+
+    def test_a_restore_of_encrypted_backups_needs_an_identity(self) -> None:
+        self.assert_refused("restore.identitySecret", MINIMAL, ENCRYPTED, "restore.from=s3://a")
+        for setting in ("restore.identitySecret=a", "extraArgs={--backup-identity=/a}", "restore.from=/etcd.db"):
+            Manifest(MINIMAL, ENCRYPTED, "restore.from=s3://a", setting)
+
+    def test_values_that_cannot_work_are_refused(self) -> None:
+        for setting, reason in {
+            "replicas=2": "replicas",
+            "tls.enable=true": "enable",
+            "tls.enabled=true": "tls.existingSecret or tls.issuerRef",
+            "autopilot.secret=short": "secret",
+            "autopilot.existingSecret=a": "either autopilot.secret",
+            "auth.resetAtRevision=3": "auth.enabled",
+            "commonLabels.kvorum/cluster=a": "kvorum/cluster",
+            f"nameOverride={'a' * 40}": "more than 40",
+            "readinessProbe.enabled=false": "readinessProbe",
+            "service.loadBalancerSourceRanges={::1/128}": "service.type=LoadBalancer",
+            "zoneFromNode=true": "serviceAccount.create",
+            "zoneFromNode=true,rbac.create=false": "rbac.provided",
+        }.items():
+            self.assert_refused(reason, MINIMAL, setting)
