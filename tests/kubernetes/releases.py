@@ -7,12 +7,12 @@ import time
 from pathlib import Path
 
 from api import Object
+from cluster import IMAGE
 from pods import Pods
 from processes import Server, attempt, expect, output, wait_for
 from sandbox import ROOT
 
 CHART = ROOT / "packaging/helm"
-IMAGE = "registry.invalid/kvorum"
 # Longer than any step on a busy machine.
 TIMEOUT = "--timeout=5m"
 PATIENCE = ("--dial-timeout=10s", "--command-timeout=10s")
@@ -82,14 +82,14 @@ class Release:
             voters = [member for member in self.ask("member", "list")["members"] if not member.get("isLearner")]
             ids.clear()
             ids.update({member.get("name"): member["ID"] for member in voters})
-            return len(voters) == count and set(ids) == names and len(self.pods.endpoints.get(self.name, [])) == count
+            return len(voters) == count and set(ids) == names and len(self.pods.endpoints(self.name)) == count
 
         wait_for(f"{count} voters", are_voters)
         return ids
 
     def execute(self, number: int, *arguments: str) -> subprocess.CompletedProcess[str]:
-        """As `kubectl exec` in a pod."""
-        return attempt(self.pods.running()[f"{self.name}-{number}"].container.command(arguments))
+        """Runs `kubectl exec` in a pod."""
+        return self.pods.execute(f"{self.name}-{number}", *arguments)
 
 
 class Writer:
