@@ -44,7 +44,7 @@ doc:
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps --locked
 
 book: ## Builds docs/ into target/book, and checks its links (needs micromamba).
-	tools=$$(.ci/fetch-mdbook) && $$tools/mdbook build
+	mdbook=$$(.ci/fetch-tool mdbook) && $$mdbook build
 	.ci/book-links check docs target/book
 
 reference: ## Generates the pages on flags, commands, metrics and log lines from the code.
@@ -54,7 +54,7 @@ reference: ## Generates the pages on flags, commands, metrics and log lines from
 fmt: ## Formats the tree.
 	$(CARGO) fmt --all
 
-lint: ## Runs the linters and type checkers for shell, Python, JavaScript and Go (needs Go).
+lint: ## Runs the linters and type checkers for shell, Python, JavaScript, Go and workflows (needs Go and micromamba).
 	.ci/lint
 
 deny: ## Advisories, licences and sources of all dependencies (needs cargo-deny).
@@ -65,7 +65,7 @@ semver: ## Checks that programs written for the last release still compile (need
 
 ##@ Comparisons with etcd
 
-.PHONY: compat hash-lists auth-matrix etcd-versions migrations take-overs kubernetes helm helm-lint kubeadm clean-peers
+.PHONY: compat hash-lists auth-matrix etcd-versions migrations take-overs kubernetes helm helm-lint kubeadm envtest envtest-times clean-peers
 
 compat: ## Runs etcdctl, kvorumctl and foreign clients against kvorum and a real etcd (ETCD=3.5.1 for an older one).
 	tests/compat/run
@@ -117,6 +117,15 @@ helm-lint: ## Lints and renders the Helm chart with Helm 3 and 4 (needs micromam
 kubeadm: ## Types the steps for kubeadm in docs/operate/kubernetes.md, with the real kubeadm, as root (needs micromamba).
 	$(TEST_PROGRAMS)
 	tests/kubernetes/kubeadm
+
+envtest: ## Runs a controller under controller-runtime's envtest, with kvorum as its etcd (needs Go and micromamba).
+	$(TEST_PROGRAMS)
+	tests/envtest/run
+
+envtest-times: N = 11
+envtest-times: ## Measures N starts of envtest on kvorum and on etcd (N=11).
+	$(CARGO) build --release
+	KVORUM_DIR=target/release tests/envtest/run $(N)
 
 clean-peers: ## Removes the programs that tests and benchmarks have fetched.
 	rm -rf .peers
@@ -225,7 +234,7 @@ encode-cost: ## What the encoding of entries allocates, with pooled buffers and 
 
 ##@ Packages
 
-.PHONY: deb image release packaging-test
+.PHONY: deb image release release-smoke publish packaging-test publish-test
 
 deb: ## Builds a Debian package into target/packages.
 	packaging/release deb
@@ -233,11 +242,22 @@ deb: ## Builds a Debian package into target/packages.
 image: ## Builds an OCI image into target/packages (IMAGE=registry.example.org/etcd:3.7.4).
 	IMAGE=$(IMAGE) packaging/release image
 
-release: ## Builds tarballs, Debian packages and images for amd64 and arm64, an SBOM and checksums.
+release: ## Builds tarballs, Debian packages and images for amd64 and arm64, the chart, an SBOM and checksums (SIGN=cosign.key).
 	IMAGE=$(IMAGE) packaging/release all
+
+release-smoke: ARCHITECTURES = amd64 arm64
+release-smoke: ## Runs the programs in the packages of that release (needs qemu-user).
+	for architecture in $(ARCHITECTURES); do .ci/isolate packaging/smoke $$architecture || exit; done
+
+publish: ## Pushes the image and the chart of that release to their registry, and signs them (SIGN=cosign.key).
+	packaging/publish target/packages
 
 packaging-test: ## Tests the scripts that build packages, with programs that stand in for kvorum's.
 	packaging/test
+
+publish-test: ## Publishes such packages to a registry on loopback, and verifies them as the docs say (needs micromamba).
+	.ci/fetch-tool cosign && .ci/fetch-tool skopeo && tests/kubernetes/fetch-helm && packaging/fetch-registry
+	.ci/isolate packaging/test-publish
 
 # Other names for `make bench B=...`, which `make help` does not list.
 
