@@ -28,11 +28,15 @@ class Values(Case):
 
     def test_voters_share_no_node_unless_it_is_allowed(self) -> None:
         manifest = Manifest(MINIMAL, "observers=1")
-        term = {"topologyKey": "kubernetes.io/hostname", "labelSelector": manifest.voters["selector"]}
+        labels = manifest.voters["template"]["metadata"]["labels"]
+        term = {"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": labels}}
         self.assertEqual(manifest.anti_affinity, [term])
         self.assertNotIn("affinity", manifest.ours("StatefulSet")["my-kvorum-observers"]["spec"]["template"]["spec"])
         self.assertEqual(Manifest("image=kvorum,autopilot.existingSecret=a,sharedNodes=forbid").anti_affinity, [term])
-        self.assertEqual(Manifest(MINIMAL, "sharedNodes=allow").anti_affinity, [])
+        allowed = Manifest(MINIMAL, "sharedNodes=allow")
+        self.assertEqual(allowed.anti_affinity, [])
+        # Pods from before that change must not repel the new ones.
+        self.assertLess(allowed.voters["template"]["metadata"]["labels"].items(), labels.items())
         own = "affinity.podAntiAffinity.requiredDuringSchedulingIgnoredDuringExecution[0].topologyKey=rack"
         self.assertEqual(Manifest(MINIMAL, own).anti_affinity, [{"topologyKey": "rack"}, term])
 

@@ -4,10 +4,10 @@ of size restarts no member.
 */}}
 {{- define "kvorum.pod" -}}
 {{- $values := .root.Values -}}
-{{- $selector := include "kvorum.componentSelector" . | fromYaml -}}
+{{- $labels := merge (include "kvorum.componentSelector" . | fromYaml) (include "kvorum.apartLabels" . | fromYaml) -}}
 metadata:
   labels:
-    {{- merge $selector ($values.podLabels | default dict) ($values.commonLabels | default dict) | toYaml | nindent 4 }}
+    {{- merge $labels ($values.podLabels | default dict) ($values.commonLabels | default dict) | toYaml | nindent 4 }}
   {{- with merge dict ($values.podAnnotations | default dict) ($values.commonAnnotations | default dict) }}
   annotations: {{ toJson . }}
   {{- end }}
@@ -34,15 +34,27 @@ spec:
 {{ if eq .component "voter" }}{{ include "kvorum.hasRole" .root }}{{ end }}
 {{- end -}}
 
+{{/*
+The labels of pods that share no node with each other; nothing for other pods. A running pod's anti-affinity binds newcomers too.
+If it selected all voters, new pods would stay Pending after a change to sharedNodes=allow, and the update would wait for them.
+*/}}
+{{- define "kvorum.apartLabels" -}}
+{{- if and (eq .component "voter") (eq (include "kvorum.sharedNodes" .root) "forbid") -}}
+{{ include "kvorum.componentSelector" . }}
+kvorum/shared-nodes: forbid
+{{- end -}}
+{{- end -}}
+
 {{- define "kvorum.placement" -}}
 {{- $values := .root.Values -}}
 {{- $selector := dict "matchLabels" (include "kvorum.componentSelector" . | fromYaml) -}}
 {{- $affinity := $values.affinity | default dict | deepCopy -}}
 {{- /* An even spread is not enough: it leaves a drained node out of the count. */ -}}
-{{- if and (eq .component "voter") (eq (include "kvorum.sharedNodes" .root) "forbid") -}}
+{{- with include "kvorum.apartLabels" . | fromYaml -}}
+  {{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" .) -}}
   {{- $required := "requiredDuringSchedulingIgnoredDuringExecution" -}}
   {{- $rules := $affinity.podAntiAffinity | default dict -}}
-  {{- $terms := append (get $rules $required | default list) (dict "topologyKey" "kubernetes.io/hostname" "labelSelector" $selector) -}}
+  {{- $terms := append (get $rules $required | default list) $term -}}
   {{- $_ := set $affinity "podAntiAffinity" (set $rules $required $terms) -}}
 {{- end -}}
 topologySpreadConstraints:
