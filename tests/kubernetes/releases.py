@@ -2,9 +2,15 @@
 
 import json
 import subprocess
+import sys
 import threading
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
 from pathlib import Path
+from tempfile import mkdtemp
+from typing import NamedTuple
 
 from api import Object
 from cluster import IMAGE
@@ -15,115 +21,172 @@ from sandbox import ROOT
 CHART = ROOT / "packaging/helm"
 # Longer than any step on a busy machine.
 TIMEOUT = "--timeout=5m"
-PATIENCE = ("--dial-timeout=10s", "--command-timeout=10s")
-WRITE_PAUSE_SECONDS = 0.1
+PATIENCE = ("--dial-timeout=15s", "--command-timeout=15s")
+# A busy machine must not cause elections.
+BASE_VALUES = {"image": f"{IMAGE}:1", "extraArgs": ["--heartbeat-interval=200", "--election-timeout=2000"]}
+WRITE_PAUSE_SECONDS = 0.2
 # The number of writes that `verify` waits for.
 VERIFIED_WRITES = 5
 
 
+def kubectl(*arguments: str) -> str:
+    return output("kubectl", *arguments)
+
+
+def values_flag(values: Object) -> str:
+    Path("values.json").write_text(json.dumps(BASE_VALUES | values))
+    return "--values=values.json"
+
+
+def other_chart(name: str) -> Path:
+    """A chart that tests/chart/charts.py knows."""
+    folder = Path(mkdtemp(), "chart")
+    output(sys.executable, str(ROOT / "tests/chart/charts.py"), name, str(folder))
+    return folder
+
+
+@contextmanager
+def cordoned(*nodes: str) -> Iterator[None]:
+    kubectl("cordon", *nodes)
+    try:
+        yield
+    finally:
+        kubectl("uncordon", *nodes)
+
+
+@dataclass
 class Release:
-    """`client_flags` are those that etcdctl needs beside the endpoints."""
+    """`helm` is the program, and `client_flags` are those that etcdctl needs beside the endpoints."""
 
-    def __init__(self, pods: Pods, name: str, scheme: str = "http", client_flags: tuple[str, ...] = ()) -> None:
-        self.pods = pods
-        self.name = name
-        self.scheme = scheme
-        self.client_flags = client_flags
-        self.domain = f"{pods.namespace}.svc.cluster.local"
+    pods: Pods
+    name: str = "kvorum"
+    helm: str = "helm"
+    scheme: str = "http"
+    client_flags: tuple[str, ...] = ()
 
-    def install(self, values: Object, *flags: str) -> None:
-        Path("values.json").write_text(json.dumps({"image": f"{IMAGE}:1", **values}))
-        printed = output("helm", "install", self.name, str(CHART), "--values=values.json", TIMEOUT, *flags)
+    def install(self, values: Object, chart: Path = CHART) -> None:
+        printed = output(self.helm, "install", self.name, str(chart), values_flag(values))
         expect("would violate" not in printed, printed)
 
+    def apply(self, values: Object, *flags: str, chart: Path = CHART) -> None:
+        """Installs or upgrades as Argo CD does."""
+        Path("rendered.yaml").write_text(output(self.helm, "template", self.name, str(chart), values_flag(values), *flags))
+        kubectl("apply", "--filename=rendered.yaml")
+
+    def uninstall(self) -> None:
+        output(self.helm, "uninstall", self.name)
+        wait_for("the end of the pods", lambda: not self.all_pods())
+
     def try_upgrade(self, *flags: str) -> subprocess.CompletedProcess[str]:
-        print(f"$ helm upgrade --atomic {' '.join(flags)}")
-        return attempt(["helm", "upgrade", self.name, str(CHART), "--reuse-values", "--atomic", TIMEOUT, *flags])
+        print(f"$ {self.helm} upgrade {' '.join(flags)} ({time.strftime('%H:%M:%S')})")
+        return attempt([self.helm, "upgrade", self.name, str(CHART), "--reuse-values", TIMEOUT, *flags])
 
-    def upgrade(self, *flags: str) -> None:
-        """Upgrades as soon as a shrink has ended."""
-
-        def is_done() -> bool:
-            done = self.try_upgrade(*flags)
-            expect(done.returncode == 0 or "still shrinks" in done.stdout, done.stdout)
-            time.sleep(5 * done.returncode)
-            return done.returncode == 0
-
-        wait_for("an upgrade", is_done)
+    def upgrade(self, *flags: str, waits: bool = True) -> str:
+        done = self.try_upgrade(*(["--wait"] if waits else []), *flags)
+        expect(done.returncode == 0, done.stdout)
+        return done.stdout
 
     def expect_refusal(self, reason: str, *flags: str) -> None:
         done = self.try_upgrade(*flags)
         expect(done.returncode != 0 and reason in done.stdout, f'no refusal with "{reason}":\n{done.stdout}')
 
-    def etcdctl(self, *arguments: str, service: str = "") -> list[str]:
-        """The command line of etcdctl: at a service, or else with the names of the first three pods."""
-        hosts = [service] if service else [f"{self.name}-{number}.{self.name}-peers" for number in range(3)]
-        endpoints = ",".join(f"{self.scheme}://{host}.{self.domain}:2379" for host in hosts)
-        return ["etcdctl", f"--endpoints={endpoints}", *self.client_flags, *PATIENCE, "-w", "json", *arguments]
+    def all_pods(self) -> list[Object]:
+        """The namespace's pods, also those that are pending or being deleted."""
+        return list(self.pods.api.call("GET", self.pods.path("pods"))["items"])
 
-    def ask(self, *arguments: str, service: str = "") -> Object:
+    def await_unschedulable(self, count: int) -> None:
+        """Waits until `count` pods find no node that is free of voters."""
+        reason = "didn't match pod anti-affinity rules"
+        wait_for("pods without a node", lambda: sum(reason in json.dumps(pod["status"]) for pod in self.all_pods()) == count)
+
+    def etcdctl(self, *arguments: str, service: str | None = None) -> subprocess.CompletedProcess[str]:
+        """Sends one request to a service: by default that of the voters."""
+        url = f"{self.scheme}://{service or self.name}.{self.pods.namespace}.svc.cluster.local:2379"
+        command = ["etcdctl", f"--endpoints={url}", *self.client_flags, *PATIENCE, "-w", "json", *arguments]
+        return subprocess.run(command, capture_output=True, text=True, check=False)
+
+    def ask(self, *arguments: str, service: str | None = None) -> Object:
         """Repeats a request until it succeeds, and returns the answer."""
         answers: list[Object] = []
 
         def is_answered() -> bool:
-            done = subprocess.run(self.etcdctl(*arguments, service=service), capture_output=True, text=True, check=False)
+            done = self.etcdctl(*arguments, service=service)
             answers.extend([json.loads(done.stdout)] if done.returncode == 0 else [])
             return bool(answers)
 
         wait_for(f"an answer to {arguments}", is_answered)
         return answers[0]
 
+    def voters(self) -> dict[int, str]:
+        """The names of the voters, by id."""
+        return {it["ID"]: it.get("name", "unnamed") for it in self.ask("member", "list")["members"] if not it.get("isLearner")}
+
     def await_voters(self, count: int) -> dict[str, int]:
-        """Waits until the first `count` pods are ready, and are the only voters. Returns their ids."""
-        names = {f"{self.name}-{number}" for number in range(count)}
-        ids: dict[str, int] = {}
-
-        def are_voters() -> bool:
-            voters = [member for member in self.ask("member", "list")["members"] if not member.get("isLearner")]
-            ids.clear()
-            ids.update({member.get("name"): member["ID"] for member in voters})
-            return len(voters) == count and set(ids) == names and len(self.pods.endpoints(self.name)) == count
-
-        wait_for(f"{count} voters", are_voters)
-        return ids
+        """Waits until the first `count` pods are up to date and ready, and are the only voters. Returns their ids."""
+        names = [f"{self.name}-{number}" for number in range(count)]
+        kubectl("rollout", "status", f"statefulset/{self.name}", TIMEOUT)
+        wait_for(f"{count} endpoints", lambda: len(self.pods.endpoints(self.name)) == count)
+        wait_for(f"{count} voters", lambda: sorted(self.voters().values()) == names)
+        return {name: member_id for member_id, name in self.voters().items()}
 
     def execute(self, number: int, *arguments: str) -> subprocess.CompletedProcess[str]:
         """Runs `kubectl exec` in a pod."""
         return self.pods.execute(f"{self.name}-{number}", *arguments)
 
+    def findings(self, *flags: str) -> set[str]:
+        """The kinds of findings of `doctor` in the first pod."""
+        printed = self.execute(0, "kvorumctl", *flags, "doctor", "-w", "json").stdout
+        reports = [json.loads(line) for line in printed.splitlines() if line.startswith("{")]
+        expect(reports, f"doctor has no report: {printed}")
+        return {finding["kind"] for finding in reports[0]["findings"]}
+
+
+class Write(NamedTuple):
+    key: str
+    revision: int
+    acknowledged_at: float
+
 
 class Writer:
-    """Creates one key after the other with Go's client."""
+    """Creates one key after the other with Go's client, through the service, and repeats no request."""
 
     def __init__(self, release: Release) -> None:
         self.release = release
-        # The number, the revision and the time of each acknowledged write.
-        self.acknowledged: list[tuple[int, int, float]] = []
+        self.acknowledged: list[Write] = []
         self.errors: list[str] = []
         self.is_stopped = threading.Event()
-        Server.watch(self.run)
 
     def run(self) -> None:
         number = 0
         while not self.is_stopped.wait(WRITE_PAUSE_SECONDS):
             number += 1
-            command = self.release.etcdctl("put", f"load/{number}", str(number))
-            done = subprocess.run(command, capture_output=True, text=True, check=False)
+            key = f"load/{number}"
+            done = self.release.etcdctl("put", key, str(number))
             if done.returncode == 0:
-                self.acknowledged.append((number, json.loads(done.stdout)["header"]["revision"], time.monotonic()))
+                self.acknowledged.append(Write(key, json.loads(done.stdout)["header"]["revision"], time.monotonic()))
             else:
-                self.errors.append(done.stderr.strip().rpartition("\n")[2])
+                self.errors.append(time.strftime("%H:%M:%S ") + done.stderr.strip().rpartition("\n")[2])
 
-    def missing(self) -> list[tuple[int, int, float]]:
+    def missing(self) -> list[Write]:
         """Waits for new writes, and returns the acknowledged ones that the cluster lacks."""
         count = len(self.acknowledged) + VERIFIED_WRITES
         wait_for("new writes", lambda: len(self.acknowledged) >= count)
-        wanted = list(self.acknowledged)
+        expected = list(self.acknowledged)
         found = {pair["mod_revision"] for pair in self.release.ask("get", "load/", "--prefix", "--keys-only")["kvs"]}
-        print(f"{len(wanted)} writes acknowledged; errors since the last count: {self.errors}")
-        self.errors = []
-        return [write for write in wanted if write[1] not in found]
+        print(f"{len(expected)} writes acknowledged; errors so far: {self.errors}")
+        return [write for write in expected if write.revision not in found]
 
     def verify(self) -> None:
         missing = self.missing()
         expect(not missing, f"acknowledged writes are lost: {missing}")
+
+
+@contextmanager
+def writing(release: Release) -> Iterator[Writer]:
+    writer = Writer(release)
+    Server.watch(writer.run)
+    try:
+        writer.verify()
+        yield writer
+    finally:
+        writer.is_stopped.set()
