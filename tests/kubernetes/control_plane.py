@@ -118,7 +118,9 @@ class ApiServer:
 class ControlPlane:
     """All servers of Kubernetes. The controller manager and the scheduler use the first API server."""
 
-    def __init__(self, store_urls: str, server_count: int = 2, flags: Sequence[str] = (), manager_flags: Sequence[str] = ()) -> None:
+    def __init__(
+        self, store_urls: str, server_count: int = 2, flags: Sequence[str] = (), manager_flags: Sequence[str] = ()
+    ) -> None:
         self.api_servers = []
         for number in range(1, server_count + 1):
             self.api_servers.append(ApiServer(number, store_urls, flags))

@@ -65,7 +65,8 @@ def layer_of(programs: Sequence[str]) -> bytes:
         files[f"bin/{program}"] = path
         libraries = attempt(["ldd", path]).stdout
         files |= {f"lib/{name}": file for name, file in re.findall(r"(\S+) => (/\S+)", libraries)}
-        files |= {linker: f"/{linker}" for linker in re.findall(r"^\s*/(\S+)", libraries, re.MULTILINE)}
+        headers = output("readelf", "--program-headers", path)
+        files |= {linker: f"/{linker}" for linker in re.findall(r"interpreter: /(\S+)]", headers)}
     commands = set(output("busybox", "--list").split()) if "busybox" in programs else set()
     layer = io.BytesIO()
     with tarfile.open(fileobj=layer, mode="w", dereference=True) as archive:

@@ -1,7 +1,7 @@
 """Runs a test in network, mount, process and host-name namespaces of its own.
 
 The network has the test's addresses and no way out. The root file system is read-only, except for the test's folder. The test
-is process 1, so the kernel ends every server when the test ends. A test with containers also gets cgroups, and the views of views.py.
+is process 1, so the kernel ends every server when the test ends. A test with containers also uses cgroups.py and views.py.
 
 While a test runs, `FOLDER/enter [COMMAND]` runs a shell or a command in its namespaces.
 """
@@ -171,18 +171,6 @@ def isolate(folder: Path, addresses: Iterable[str], has_containers: bool) -> Non
     if has_containers:
         views.cover_system(folder / "host", Path(os.environ[RUNTIMES_VARIABLE]))
         views.become_host(folder / "host")
-
-
-def make_writable(folder: Path, paths: Iterable[str]) -> None:
-    """Covers each of `paths` with a layer in memory that takes all changes. Needs root."""
-    layers = folder / "layers"
-    layers.mkdir()
-    system("mount", "-t", "tmpfs", "tmpfs", layers)
-    for path in paths:
-        upper, work = layers / Path(path).name / "upper", layers / Path(path).name / "work"
-        upper.mkdir(parents=True)
-        work.mkdir()
-        system("mount", "-t", "overlay", "-o", f"lowerdir={path},upperdir={upper},workdir={work}", "overlay", path)
 
 
 def system(*command: str | Path) -> None:
