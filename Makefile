@@ -106,17 +106,16 @@ kubernetes: ## Runs the API server's storage tests on kvorum, and moves a real c
 	tests/kubernetes/quota
 	tests/kubernetes/recovery
 
-helm: helm-lint ## Puts the Helm chart through its life on a real control plane, and runs compose.yaml, as root.
+helm: helm-lint ## Puts the Helm chart through its life on real kubelets, as root.
 	$(TEST_PROGRAMS)
-	tests/kubernetes/helm
-	tests/kubernetes/compose
+	tests/kubernetes/helm $(ARGS)
 
 helm-lint: ## Lints and renders the Helm chart with Helm 3 and 4 (needs micromamba).
 	tests/chart/run
 
-kubeadm: ## Types the steps for kubeadm in docs/operate/kubernetes.md, with the real kubeadm, as root (needs micromamba).
+kubeadm: ## Types the steps for kubeadm in docs/operate/kubernetes.md, with a real kubelet, as root (needs micromamba).
 	$(TEST_PROGRAMS)
-	tests/kubernetes/kubeadm
+	tests/kubernetes/kubeadm $(ARGS)
 
 envtest: ## Runs a controller under controller-runtime's envtest, with kvorum as its etcd (needs Go and micromamba).
 	$(TEST_PROGRAMS)
@@ -234,13 +233,17 @@ encode-cost: ## What the encoding of entries allocates, with pooled buffers and 
 
 ##@ Packages
 
-.PHONY: deb image release release-smoke publish packaging-test publish-test
+.PHONY: deb image image-test release release-smoke publish packaging-test publish-test
 
 deb: ## Builds a Debian package into target/packages.
 	packaging/release deb
 
 image: ## Builds an OCI image into target/packages (IMAGE=registry.example.org/etcd:3.7.4).
 	IMAGE=$(IMAGE) packaging/release image
+
+image-test: ARCHIVE = $(shell ls -t target/packages/kvorum-*-image-$$(dpkg --print-architecture).tar | head -n 1)
+image-test: ## Runs the image of `make image` and compose.yaml with podman, as root (ARCHIVE=FILE for another one).
+	tests/kubernetes/image $(or $(ARCHIVE),$(error there is no image: run `make image`, or set ARCHIVE)) $(ARGS)
 
 release: ## Builds tarballs, Debian packages and images for amd64 and arm64, the chart, an SBOM and checksums (SIGN=cosign.key).
 	IMAGE=$(IMAGE) packaging/release all
