@@ -152,7 +152,15 @@ impl<E: Environment> Member<E> {
                 E::sleep(POLL_INTERVAL).await;
             }
         };
-        if E::timeout(PROGRESS_CHECK_TIME_MAX, Box::pin(checking)).await.is_ok() {
+        // A barrier also waits for entries, so it does not show whether requests reach the leader.
+        let mut has_read_index = false;
+        let asking = async {
+            while self.inner.read_index.newest_committed().boxed().await.is_none() {
+                E::sleep(POLL_INTERVAL).await;
+            }
+            has_read_index = true;
+        };
+        if E::timeout(PROGRESS_CHECK_TIME_MAX, Box::pin(join(checking, asking))).await.is_ok() {
             return Progress::Current;
         }
         // The check has timed out: name the first stage that has not moved at all.
@@ -166,6 +174,8 @@ impl<E: Environment> Member<E> {
             Progress::NotApplying
         } else if is_stuck(before.durable, now.durable) {
             Progress::NotSyncing
+        } else if !has_read_index && !has_passed_barrier {
+            Progress::NoLeader
         } else {
             Progress::Slow
         }

@@ -4,12 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use kvorum_proto::peer::Progress;
 use kvorum_proto::peer::message::Body;
 use kvorum_simulation::profile::SILENCE_MAX;
 use kvorum_types::MemberId;
 
 use crate::harness::{
-    Blocked, Cluster, NOT_STRICT, Plan, body_of, eventually, now, remove, simulate, sleep,
+    Blocked, Cluster, NOT_STRICT, Plan, body_of, eventually, now, remove, simulate, sleep, spawn,
 };
 use crate::snapshots::count_snapshots;
 
@@ -210,5 +211,25 @@ fn all_members_serve_again_when_probes_do_not_show_a_closed_port() {
             cluster.agree().await;
             cluster.stop().await;
         }
+    });
+}
+
+/// Regression: it still applied entries, so the doctor only warned that it was behind.
+#[test]
+fn a_follower_whose_requests_are_lost_reports_that_it_reaches_no_leader() {
+    simulate(|| async {
+        let cluster = Cluster::start(Plan::members(3)).await;
+        cluster.all_serve().await;
+        let leader = cluster.leader().await;
+        cluster
+            .network
+            .set_filter(|_, _, _, message| !matches!(body_of(message), Body::ReadIndexRequest(_)));
+        let follower = cluster.other_than(leader).member.clone();
+        let checking = spawn(async move { follower.checked_report().await });
+        sleep(Duration::from_millis(100)).await;
+        cluster.node(leader).put("key", "value").await.expect("a put");
+        let report = checking.await.expect("a report");
+        assert_eq!(report.raft.expect("it was checked").progress(), Progress::NoLeader);
+        cluster.stop().await;
     });
 }
