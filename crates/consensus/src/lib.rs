@@ -189,6 +189,7 @@ pub use self::member::directory::{
 pub use self::member::{
     DiskCheck, DiskWatch, Disks, Member, PROGRESS_CHECK_TIME_MAX, prefix_limit,
 };
+pub use self::membership::autopilot::Orchestrator;
 pub use self::membership::{MemberChange, MemberChangeError, Reconfiguration};
 pub use self::peers::messages::SnapshotTraffic;
 pub use self::raft::{Leadership, Status};

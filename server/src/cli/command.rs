@@ -14,6 +14,7 @@ use std::process::ExitCode;
 use futures_util::FutureExt;
 use kvorum_consensus::FatalError::Hung;
 use kvorum_heap::Heap;
+use kvorum_policy::membership::scale_down::LEAVE_TIME_MAX;
 use rustix::mm::{MlockAllFlags, mlockall};
 use tokio::runtime;
 use tokio::time::timeout;
@@ -248,7 +249,7 @@ async fn serve_member(
         name = signals.next() => {
             info!(signal = name, "stopping");
             systemd::stopping();
-            return Ok(Served::Exit(shut_down(server).await));
+            return Ok(Served::Exit(shut_down(server, config).await));
         }
     };
     // The reason to stop is the migration's, and more important than a failure on the way.
@@ -256,12 +257,14 @@ async fn serve_member(
     Err(ended)
 }
 
-/// Waits for an orderly shutdown while it makes progress, at most [`STOP_TIME_MAX`]. Further signals change nothing: some
-/// supervisors send several at once.
-async fn shut_down(server: Server) -> ExitCode {
+/// Waits for an orderly shutdown while it makes progress, at most [`STOP_TIME_MAX`] and the time to leave a StatefulSet. Further
+/// signals change nothing: some supervisors send several at once.
+async fn shut_down(server: Server, config: &MemberConfig) -> ExitCode {
+    let may_leave = config.statefulset().is_some();
+    let time_max = if may_leave { STOP_TIME_MAX + LEAVE_TIME_MAX } else { STOP_TIME_MAX };
     let member = server.consensus().clone();
     let mut stopping = pin!(server.stop());
-    match timeout(STOP_TIME_MAX, stopping.as_mut()).await {
+    match timeout(time_max, stopping.as_mut()).await {
         Ok(Ok(())) => {
             info!("stopped");
             ExitCode::SUCCESS
@@ -277,6 +280,10 @@ async fn shut_down(server: Server) -> ExitCode {
                 exit(1)
             }
         },
+        Ok(Err(error)) if error.is_removed() && may_leave => {
+            info!("left the cluster, and stopped");
+            ExitCode::SUCCESS
+        }
         Ok(Err(error)) if error.is_removed() => removed(error),
         Ok(Err(error)) => failed(error),
     }

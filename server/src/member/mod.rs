@@ -7,6 +7,7 @@
 //! | create it from a backup | [`restore`], [`backups`] |
 //! | bootstrap a cluster, or join one | [`srv_discovery`], [`identity`], [`join`], [`autopilot`] |
 //! | open the data, and start the threads | [`open_member`], [`build`], [`workers`] |
+//! | tell it where it runs | [`deployment`], [`kubernetes`] |
 //!
 //! [`lifecycle`] takes these steps, and those of the shutdown.
 //!
@@ -16,12 +17,14 @@ mod autopilot;
 #[cfg_attr(not(feature = "backup"), path = "backups/disabled.rs")]
 mod backups;
 mod build;
+mod deployment;
 pub(crate) mod dirs;
 pub(crate) mod error;
 pub(crate) mod etcd_data;
 mod force;
 mod identity;
 pub(crate) mod join;
+mod kubernetes;
 pub(crate) mod lifecycle;
 mod open_member;
 mod open_ports;

@@ -69,10 +69,11 @@ impl<E: Environment> Health<E> {
     /// The candidacy of this member.
     pub(crate) fn own_candidacy(&self) -> Candidacy {
         let has_had_fault = self.raft.now() < *self.candidacies.declines_until.lock();
+        let is_stopping = self.deployments.own.lock().is_stopping;
         Candidacy {
             priority: self.raft.settings.leader_priority,
             sync_time: self.candidacies.sync_time(),
-            declines: has_had_fault || self.is_disk_full(),
+            declines: has_had_fault || is_stopping || self.is_disk_full(),
             is_cut_off: !self.reaches_quorum(),
         }
     }

@@ -43,7 +43,7 @@ impl<E: Environment> Health<E> {
         if let Some(candidacy) = reply.candidacy {
             self.candidacies.record(asked, candidacy);
         }
-        self.peer_health.record_voters_wanted(asked, reply.voters_wanted);
+        self.deployments.record(asked, &reply);
         self.clocks.record(asked, reply.unix_seconds, now);
         self.peers.versions.announce(asked, reply.level, now);
         Some(reply)
@@ -124,7 +124,6 @@ impl<E: Environment> Health<E> {
     /// This member's knowledge of `id`.
     fn known_of(&self, id: MemberId) -> peer::ProbeReply {
         let silence = self.peer_health.heard_at(id).map(|at| self.raft.now().saturating_sub(at));
-        let voters_wanted = self.raft.settings.autopilot.as_ref().map_or(0, |it| it.voters);
         peer::ProbeReply {
             has_log: self.has_seen_log(id),
             removed: self.raft.has_removed(id),
@@ -136,10 +135,9 @@ impl<E: Environment> Health<E> {
             spare_bytes: self.budget.reported_spare_bytes(),
             candidacy: Some(self.own_candidacy().to_wire()),
             silent_millis: silence.map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX)),
-            voters_wanted: u32::try_from(voters_wanted).unwrap_or(u32::MAX),
             level: CLUSTER_VERSION_MAX,
             unix_seconds: self.clocks.own().unwrap_or(0),
-            ..peer::ProbeReply::default()
+            ..self.deployments.own_reply()
         }
     }
 

@@ -3,6 +3,7 @@
 
 mod candidacies;
 mod clocks;
+mod deployments;
 mod doubts;
 mod full_disks;
 pub(crate) mod lost_leader;
@@ -27,6 +28,7 @@ use crate::raft::RaftMember;
 use crate::storage::Budget;
 
 pub(crate) use self::candidacies::Candidacies;
+pub(crate) use self::deployments::Deployments;
 pub(crate) use self::start_records::StartRecords;
 
 /// The knowledge that probes gather about the other members, and the tasks that send and answer them.
@@ -42,6 +44,7 @@ pub(crate) struct Health<E: Environment> {
     pub(crate) standings: Standings,
     pub(crate) doubts: Doubts,
     pub(crate) candidacies: Arc<Candidacies>,
+    pub(crate) deployments: Deployments,
     pub(crate) starts: Arc<StartRecords>,
     /// Reports to the server what it counts.
     pub(crate) observers: Arc<Observers>,

@@ -25,8 +25,6 @@ use crate::environment::{Environment, Observation};
 pub(crate) struct PeerHealth {
     since: Mutex<BTreeMap<MemberId, ContactPeriod>>,
     pub(crate) downtimes: Downtimes,
-    /// The number of voters that each member with autopilot last reported to want.
-    voters_wanted: Mutex<BTreeMap<MemberId, usize>>,
     /// Members with an outstanding probe.
     asked: Mutex<BTreeSet<MemberId>>,
 }
@@ -72,15 +70,6 @@ impl PeerHealth {
         self.downtimes.heard_at(id)
     }
 
-    /// Records the number of voters that a member wants; 0 if it does not tell.
-    pub(super) fn record_voters_wanted(&self, id: MemberId, count: u32) {
-        self.voters_wanted.lock().insert(id, count as usize);
-    }
-
-    pub(crate) fn voters_wanted_by(&self, id: MemberId) -> Option<usize> {
-        self.voters_wanted.lock().get(&id).copied().filter(|count| *count > 0)
-    }
-
     /// The members that are in touch.
     pub(crate) fn reachable(&self) -> Vec<MemberId> {
         self.since.lock().keys().copied().collect()
@@ -89,7 +78,6 @@ impl PeerHealth {
     /// Forgets all members except `ids`.
     fn retain(&self, ids: &[MemberId]) {
         self.since.lock().retain(|id, _| ids.contains(id));
-        self.voters_wanted.lock().retain(|id, _| ids.contains(id));
     }
 }
 
@@ -103,6 +91,7 @@ impl<E: Environment> Health<E> {
             self.clocks.retain(&others);
             self.standings.retain(&others);
             self.candidacies.retain(&others);
+            self.deployments.retain(&others);
             self.one_way.retain(&others);
             self.peers.dialer.retain(&others);
             // Each member is probed by a task of its own, so one that does not respond delays no other.

@@ -2,6 +2,7 @@
 
 pub(crate) mod background;
 mod components;
+mod deployment;
 pub(crate) mod directory;
 mod disk_watch;
 pub mod fuzz;

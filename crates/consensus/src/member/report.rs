@@ -43,7 +43,11 @@ impl<E: Environment> Member<E> {
     /// The fields of a report that concern the log and the store. The server adds the others.
     pub fn report(&self) -> Report {
         let indexes = self.indexes();
+        let placement = self.inner.health.deployment_of(self.inner.raft.id).placement;
         Report {
+            zone: placement.zone,
+            node: placement.node,
+            scale_error: self.inner.pilot.scale_error(),
             is_leader: self.status().is_leader,
             committed_index: indexes.committed,
             applied_index: indexes.applied,

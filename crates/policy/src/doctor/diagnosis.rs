@@ -9,7 +9,7 @@ use crate::doctor::facts::{Facts, Writes};
 use crate::doctor::finding::{Finding, Findings};
 use crate::doctor::member::Member;
 use crate::doctor::rules::{
-    backups, capacity, endpoints, members, precautions, quorum, replication,
+    backups, capacity, deployment, endpoints, members, precautions, quorum, replication,
 };
 
 /// The result of an examination.
@@ -33,6 +33,7 @@ pub fn diagnose(answers: &[Answer]) -> Diagnosis {
     replication::check(&facts, &mut findings);
     endpoints::check(&facts, &mut findings);
     members::check(&facts, &mut findings);
+    deployment::check(&facts, &mut findings);
     capacity::check(&facts, &mut findings);
     backups::check(&facts, &mut findings);
     precautions::check(&facts, &mut findings);

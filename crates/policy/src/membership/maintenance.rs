@@ -17,6 +17,8 @@ pub struct Facts {
     pub voters_wanted: usize,
     /// The number of voters that must remain when a dead one is removed without a spare.
     pub voters_min: usize,
+    /// True while surplus members wait for their removal. They are no voters that remain.
+    pub is_scaling_down: bool,
     /// The time after which an unresponsive member is dead.
     pub remove_after: Duration,
     /// The leader's election timeout.
@@ -66,7 +68,7 @@ pub fn decide(facts: &Facts) -> Option<Action> {
         return Some(Action::Promote(spare));
     }
     // A dead voter goes only if a spare inherits its vote, or enough voters remain.
-    let may_shrink = voter_count > facts.voters_min;
+    let may_shrink = voter_count > facts.voters_min && !facts.is_scaling_down;
     let is_surplus = may_shrink && voter_count > facts.voters_wanted;
     let is_dead = |member: &&Listed| {
         // An unfinished voter has no name by which a newcomer could replace it, so a spare takes its vote early.
@@ -110,6 +112,7 @@ mod tests {
             spare: letters.find('S').map(|at| MemberId(at as u64)),
             voters_wanted,
             voters_min,
+            is_scaling_down: false,
             remove_after: Duration::from_secs(600),
             election_timeout: Duration::from_secs(1),
         }
@@ -143,5 +146,6 @@ mod tests {
         for (name, letters, wanted, min, expected) in cases {
             assert_eq!(decide(&facts(letters, wanted, min)), expected, "{name}");
         }
+        assert_eq!(decide(&Facts { is_scaling_down: true, ..facts("VvvVV", 5, 3) }), None);
     }
 }

@@ -13,6 +13,8 @@
 //! | [`newcomer`] | a starting member | whether its data is usable, and whether it bootstraps a cluster |
 //! | [`joins`] | the leader | whether a newcomer is added, and which members it replaces |
 //! | [`maintenance`] | the leader | which learner is promoted, and which dead member is removed |
+//! | [`placement`] | the leader | which spare keeps the voters apart |
+//! | [`scale_down`] | the leader, and a member that stops | when the members beyond a lower number of replicas leave |
 //! | [`voter_count`] | every member | how many voters the cluster is to have |
 
 pub mod configuration;
@@ -21,7 +23,9 @@ pub mod joins;
 pub mod maintenance;
 mod member;
 pub mod newcomer;
+pub mod placement;
 pub mod rules;
+pub mod scale_down;
 pub mod voter_count;
 
 pub use self::member::{Downtime, Member, are_same_urls, is_quorum};

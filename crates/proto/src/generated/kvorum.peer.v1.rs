@@ -75,6 +75,14 @@ pub struct Report {
     /// The same for quotas of prefixes. `used` is what the last refused write needed.
     #[prost(message, repeated, tag = "25")]
     pub exceeded_quotas: ::prost::alloc::vec::Vec<PrefixQuota>,
+    /// Its `--zone` and `--node`.
+    #[prost(string, optional, tag = "26")]
+    pub zone: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "27")]
+    pub node: ::core::option::Option<::prost::alloc::string::String>,
+    /// The error of its last attempt to read the replicas of its StatefulSet.
+    #[prost(string, optional, tag = "28")]
+    pub scale_error: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// A member's part in Raft.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1103,6 +1111,14 @@ pub struct ProbeReply {
     /// The disk space that writes may still take on the replying member. Absent if that is unknown, and before version 0.4.0.
     #[prost(uint64, optional, tag = "26")]
     pub spare_bytes: ::core::option::Option<u64>,
+    /// The replying member's `--zone` and `--node`.
+    #[prost(string, optional, tag = "27")]
+    pub zone: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "28")]
+    pub node: ::core::option::Option<::prost::alloc::string::String>,
+    /// The replying member's pod terminates, and it waits to be removed if its StatefulSet has shrunk.
+    #[prost(bool, tag = "29")]
+    pub is_stopping: bool,
 }
 /// How well a member is suited to lead.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

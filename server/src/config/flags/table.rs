@@ -76,6 +76,9 @@ const SECONDS: Duration = Duration::from_secs(1);
 const DAYS: Duration = Duration::from_secs(24 * 60 * 60);
 
 pub(crate) const DEFAULT_PEER_URL: &str = "http://localhost:2380";
+
+/// The directory in which a pod has its credentials.
+pub(crate) const SERVICE_ACCOUNT_DIR: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 pub(crate) const DEFAULT_CLIENT_URL: &str = "http://localhost:2379";
 
 /// Interval between two checkpoints of a lease's remaining TTL. In etcd only an embedding program can set it.
@@ -119,6 +122,11 @@ pub(crate) static FLAGS: &[Flag] = &[
     Flag::new(Clustering, Number, "autopilot-voters", "", "Number of voters up to which learners are promoted; by default that of --initial-cluster."),
     Flag::new(Clustering, Number, "autopilot-min-voters", "3", "Number of voters that must remain when a dead one is removed without a spare."),
     Flag::new(Clustering, Time, "autopilot-remove-after", "10m", "Time after which a member that answers nobody is dead; raised to 5 election timeouts."),
+    Flag::new(Clustering, Switch, "autopilot-statefulset", "false", "Leave the cluster when the replicas of this pod's StatefulSet are lowered; --name must be that of the pod."),
+    Flag::new(Clustering, Text, "zone", "", "Zone of this member. The doctor and the autopilot keep the voters' zones apart; not in etcd."),
+    Flag::new(Clustering, Text, "node", "", "Machine that runs this member, for the same purpose; not in etcd."),
+    Flag::new(Clustering, Switch, "zone-from-node", "false", "Without --zone, use the label topology.kubernetes.io/zone of the Kubernetes node --node."),
+    Flag::new(Clustering, Text, "service-account-dir", SERVICE_ACCOUNT_DIR, "Directory with token, ca.crt and namespace, for the API server of Kubernetes."),
     Flag::new(Clustering, Number, "leader-priority", "1", "Of the voters that keep up, one with the highest priority leads; 0: only if no other can; not in etcd."),
     Flag::new(Clustering, Switch, "observer", "false", "Join as a member that never votes, and serves all requests; not in etcd."),
     Flag::new(Clustering, Switch, "pre-vote", "true", "Run a pre-vote before an election, to avoid elections that cannot be won."),
@@ -241,7 +249,7 @@ pub(crate) static FLAGS: &[Flag] = &[
 ];
 
 /// Flags that no etcd has. They count beside a configuration file too: its keys are etcd's.
-const OWN: [&str; 37] = [
+const OWN: &[&str] = &[
     "allow-empty-start",
     "audit-log",
     "audit-log-hash-keys",
@@ -255,6 +263,7 @@ const OWN: [&str; 37] = [
     "autopilot-min-voters",
     "autopilot-remove-after",
     "autopilot-secret-file",
+    "autopilot-statefulset",
     "autopilot-voters",
     "backup-cluster",
     "backup-days",
@@ -272,6 +281,7 @@ const OWN: [&str; 37] = [
     "leader-priority",
     LEASE_CHECKPOINT,
     "max-leases-per-user",
+    "node",
     "observer",
     "peer-append-compression-bytes",
     PROFILE,
@@ -279,6 +289,9 @@ const OWN: [&str; 37] = [
     "restore-ignore",
     "restore-max-age",
     "root-password-file",
+    "service-account-dir",
+    "zone",
+    "zone-from-node",
 ];
 
 impl Flag {

@@ -1,4 +1,5 @@
-//! Settings of a member that looks after itself: the autopilot, its priority as a leader, and whether it only observes.
+//! Settings of a member that looks after itself: the autopilot, its priority as a leader, whether it only observes, and where
+//! it runs.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -11,7 +12,7 @@ use super::MemberConfig;
 use super::bootstrap::{ClusterState, check_advertised};
 use crate::config::error::{BadValue, ConfigError};
 use crate::config::flags::settings::{Diagnostics, Settings};
-use crate::config::flags::table::DEFAULT_PEER_URL;
+use crate::config::flags::table::{DEFAULT_PEER_URL, SERVICE_ACCOUNT_DIR};
 use crate::config::flags::units::parse_time;
 
 /// The number of election timeouts for which a member must at least be dead before it is removed.
@@ -20,10 +21,14 @@ const REMOVE_AFTER_ELECTIONS_MIN: u32 = 5;
 /// The most members that the autopilot admits.
 const VOTERS_MAX: usize = 32;
 
+/// The longest name of a zone or a node, as that of a node in Kubernetes.
+const DOMAIN_BYTES_MAX: usize = 253;
+
 const SECRET_FILE: &str = "autopilot-secret-file";
 const VOTERS: &str = "autopilot-voters";
 const MIN_VOTERS: &str = "autopilot-min-voters";
 const REMOVE_AFTER: &str = "autopilot-remove-after";
+const STATEFULSET: &str = "autopilot-statefulset";
 
 /// Settings of the autopilot, which joins, promotes and removes members.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -37,6 +42,8 @@ pub struct Autopilot {
     pub min_voters: usize,
     /// The time after which a member that answers nobody is dead; at least five election timeouts.
     pub remove_after: Duration,
+    /// True for a pod that leaves the cluster when the replicas of its StatefulSet are lowered.
+    pub follows_statefulset: bool,
 }
 
 impl Default for Autopilot {
@@ -46,6 +53,7 @@ impl Default for Autopilot {
             voters: None,
             min_voters: 3,
             remove_after: Duration::from_secs(10 * 60),
+            follows_statefulset: false,
         }
     }
 }
@@ -67,11 +75,27 @@ pub struct Role {
     pub leader_priority: u32,
     /// True for a member that never votes, and serves all requests.
     pub is_observer: bool,
+    /// Its zone. The doctor and the autopilot keep those of the voters apart.
+    pub zone: Option<String>,
+    /// The machine that runs it, for the same purpose.
+    pub node: Option<String>,
+    /// True if a missing zone is read from the label of that node in Kubernetes.
+    pub reads_zone_from_node: bool,
+    /// The directory with the credentials for the API server of Kubernetes.
+    pub service_account_dir: PathBuf,
 }
 
 impl Default for Role {
     fn default() -> Role {
-        Role { autopilot: None, leader_priority: DEFAULT_LEADER_PRIORITY, is_observer: false }
+        Role {
+            autopilot: None,
+            leader_priority: DEFAULT_LEADER_PRIORITY,
+            is_observer: false,
+            zone: None,
+            node: None,
+            reads_zone_from_node: false,
+            service_account_dir: SERVICE_ACCOUNT_DIR.into(),
+        }
     }
 }
 
@@ -93,25 +117,37 @@ pub(crate) fn read(
         voters: count(VOTERS)?,
         min_voters: count(MIN_VOTERS)?.unwrap_or(unset.min_voters),
         remove_after: settings.read(REMOVE_AFTER, parse_time)?.unwrap_or(unset.remove_after),
+        follows_statefulset: settings.switch(STATEFULSET)?,
     };
     let has_autopilot = settings.switch("autopilot")?;
-    let unused =
-        [SECRET_FILE, VOTERS, MIN_VOTERS, REMOVE_AFTER].into_iter().filter(|_| !has_autopilot);
+    let unused = [SECRET_FILE, VOTERS, MIN_VOTERS, REMOVE_AFTER, STATEFULSET]
+        .into_iter()
+        .filter(|_| !has_autopilot);
     for flag in unused.filter(|flag| settings.is_set(flag)) {
         diagnostics.warnings.push(format!("--{flag} has no effect without --autopilot"));
     }
     let priority = settings.number("leader-priority")?;
+    let domain =
+        |flag| settings.text(flag).map(str::trim).filter(|it| !it.is_empty()).map(str::to_owned);
     Ok(Role {
         autopilot: has_autopilot.then_some(autopilot),
         leader_priority: priority
             .map_or(DEFAULT_LEADER_PRIORITY, |it| u32::try_from(it).unwrap_or(u32::MAX)),
         is_observer: settings.switch("observer")?,
+        zone: domain("zone"),
+        node: domain("node"),
+        reads_zone_from_node: settings.switch("zone-from-node")?,
+        service_account_dir: settings
+            .text("service-account-dir")
+            .unwrap_or(SERVICE_ACCOUNT_DIR)
+            .into(),
     })
 }
 
 impl MemberConfig {
     /// Checks the role against the other settings.
     pub(crate) fn check_role(&self) -> Result<(), ConfigError> {
+        self.check_deployment().map_err(ConfigError::Usage)?;
         let refuse = |text| Err(ConfigError::Usage(text));
         let listed = self.bootstrap.initial_cluster.urls_of(&self.name);
         let Some(autopilot) = &self.role.autopilot else {
@@ -149,6 +185,32 @@ impl MemberConfig {
             Some(listed) => check_advertised(&self.name, listed, advertised),
             None => Ok(()),
         }
+    }
+
+    fn check_deployment(&self) -> Result<(), &'static str> {
+        let Role { zone, node, reads_zone_from_node, .. } = &self.role;
+        if zone
+            .iter()
+            .chain(node)
+            .any(|it| it.len() > DOMAIN_BYTES_MAX || it.contains(char::is_control))
+        {
+            return Err("--zone and --node take one line of at most 253 bytes");
+        }
+        if *reads_zone_from_node && node.is_none() {
+            return Err("--zone-from-node needs --node");
+        }
+        let follows = self.role.autopilot.as_ref().is_some_and(|it| it.follows_statefulset);
+        if follows && !self.role.is_observer && self.statefulset().is_none() {
+            return Err("--autopilot-statefulset needs the pod's name as --name, such as kvorum-0");
+        }
+        Ok(())
+    }
+
+    /// The name of the StatefulSet whose replicas this member follows. An observer follows none: no quorum misses it.
+    pub(crate) fn statefulset(&self) -> Option<&str> {
+        let follows = self.role.autopilot.as_ref()?.follows_statefulset && !self.role.is_observer;
+        let (name, ordinal) = self.name.rsplit_once('-')?;
+        (follows && ordinal.parse::<u32>().is_ok()).then_some(name)
     }
 
     /// The URLs at which peers reach this member. `bound` are those at which it listens for them.

@@ -26,6 +26,7 @@ use crate::limits::memory::{Memory, MemoryLimit};
 use crate::limits::space;
 use crate::member::backups::PendingBackups;
 use crate::member::build::{Built, build};
+use crate::member::deployment::Deployment;
 use crate::member::dirs::Dirs;
 use crate::member::error::StartError;
 use crate::member::etcd_data;
@@ -54,6 +55,7 @@ impl Running {
         spec.config.check_features()?;
         spec.config.check_role()?;
         spec.config.check_backup()?;
+        let deployment = Deployment::of(&spec.config)?;
         let backups = PendingBackups::of(&spec)?;
         let root_password = RootPassword::read(&spec.config.auth)?;
         let (metrics, registry) = Metrics::new();
@@ -100,6 +102,7 @@ impl Running {
         let starting =
             Running::start(&spec, built, locks, ports, metrics_thread, backups, sockets.peers);
         let mut running = starting.await?;
+        deployment.apply(&running.member, &mut running.tasks);
         let started = running.serve(&components, spec.services, registry, sockets.urls);
         if let Some(password) = root_password {
             running.tasks.spawn(password.keep_enabled(components.member, components.authenticator));

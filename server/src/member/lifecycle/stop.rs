@@ -95,6 +95,8 @@ impl Running {
         if let Some(backups) = &mut self.backups {
             backups.upload_rest(was_leader, LAST_UPLOAD_TIME_MAX).await;
         }
+        // Clients are gone by now. A removed member gets no more entries, and could not answer their writes.
+        self.member.leave_if_surplus().await;
     }
 
     async fn transfer_and_drain(&mut self) {

@@ -3,9 +3,11 @@
 //! The files are used as they are, but for addresses and paths, which are moved to free ports and to a directory of the
 //! test.
 
+mod api_server;
 mod leftovers;
 mod names;
 pub mod node;
 mod opening;
 mod pods;
+mod statefulset;
 mod units;

@@ -8,7 +8,7 @@ use tokio::sync::watch;
 
 use crate::elections::Elections;
 use crate::environment::{Environment, MemberSetup, SmallFile, Stop, Watchdog};
-use crate::health::{Health, StartRecords};
+use crate::health::{Deployments, Health, StartRecords};
 use crate::leases::{LeaseDeadlines, LeaseRequests, Leases};
 use crate::member::components::{Components, Notifiers};
 use crate::membership::Changes;
@@ -74,6 +74,7 @@ pub(super) fn assemble<E: Environment>(
         reads: reads.clone(),
         changes: changes.clone(),
         known_urls: parts.known_urls.clone(),
+        scale: Default::default(),
         turn: Default::default(),
     });
     let timeout = raft.request_timeout();
@@ -120,6 +121,7 @@ fn health<E: Environment>(
         standings: Default::default(),
         doubts: Default::default(),
         candidacies: Default::default(),
+        deployments: Deployments::new(raft.settings.autopilot.as_ref().map(|it| it.voters)),
         starts: parts.starts.clone(),
         observers: parts.transfers.observers.clone(),
     })

@@ -2,13 +2,14 @@
 //!
 //! [`decide`] is a function of the [`Facts`]. The task gathers them, and carries one action out at a time.
 
-use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_machine::Member;
 use kvorum_policy::membership::maintenance::{Action, Facts, Listed, decide};
+use kvorum_policy::membership::placement::{Spare, best_spare};
+use kvorum_policy::membership::scale_down::Step;
 use kvorum_policy::membership::{Downtime, voter_count};
 use kvorum_types::MemberId;
 
@@ -30,13 +31,19 @@ impl<E: Environment> Pilot<E> {
     pub(super) async fn run_maintenance(self: Arc<Self>, autopilot: Autopilot) {
         loop {
             self.raft.pause(self.raft.heartbeat_interval()).await;
+            let scale = self.scale_if_needed().await;
             // Joins take the same lock, so that neither decides on a member list that the other is changing.
             let _turn = self.turn.lock().await;
             let members = self.raft.reader.members();
-            if !self.is_settled(&members) {
+            let is_settled = self.is_settled(&members);
+            let step = match &scale {
+                Some(scale) => self.scale_down(scale, is_settled).await,
+                None => Step::Done,
+            };
+            if !is_settled || matches!(step, Step::Remove(_)) {
                 continue;
             }
-            let mut facts = self.gather(&autopilot, &members);
+            let mut facts = self.gather(&autopilot, &members, step == Step::Wait);
             if let Some(action) = self.decide_with_peers(&mut facts).await
                 && let Err(error) = self.carry_out(action, &facts, &members).await
             {
@@ -52,7 +59,7 @@ impl<E: Environment> Pilot<E> {
             && self.changes.committed_config().is_some_and(|it| it.voter_ids().all(is_listed))
     }
 
-    fn gather(&self, autopilot: &Autopilot, members: &[Member]) -> Facts {
+    fn gather(&self, autopilot: &Autopilot, members: &[Member], is_scaling_down: bool) -> Facts {
         let listed = |member: &Member| {
             let silence = self.health.peer_health.downtimes.with_quorum(member.id);
             Listed {
@@ -62,21 +69,43 @@ impl<E: Environment> Pilot<E> {
                 silence: silence.time,
             }
         };
-        // A learner publishes its client URLs through the log, and an observer declares itself before that.
-        let within = self.raft.election_timeout() / 2;
-        let learners = members.iter().filter(|it| it.is_learner && !it.is_observer);
-        let ready =
-            learners.filter(|it| !it.client_urls.is_empty() && self.raft.keeps_up(it.id, within));
         Facts {
             members: members.iter().map(listed).collect(),
-            spare: ready
-                .map(|it| it.id)
-                .max_by_key(|id| (self.health.candidacies.of(*id).rank(), Reverse(*id))),
-            voters_wanted: self.voters_wanted(autopilot, members),
+            spare: self.spare(autopilot, members),
+            is_scaling_down,
+            voters_wanted: self.voters_wanted(members),
             voters_min: autopilot.voters_min,
             remove_after: autopilot.remove_after,
             election_timeout: self.raft.election_timeout(),
         }
+    }
+
+    /// The learner that gets the next vote, if any has caught up.
+    fn spare(&self, autopilot: &Autopilot, members: &[Member]) -> Option<MemberId> {
+        let deployment = |member: &Member| self.health.deployment_of(member.id);
+        // A learner publishes its client URLs through the log, and an observer declares itself before that.
+        let is_ready = |member: &&Member| {
+            !member.client_urls.is_empty()
+                && !deployment(member).is_stopping
+                && self.raft.keeps_up(member.id, self.raft.election_timeout() / 2)
+        };
+        let spare = |member: &Member| Spare {
+            id: member.id,
+            placement: deployment(member).placement,
+            rank: self.health.candidacies.of(member.id).rank(),
+        };
+        let learners = members.iter().filter(|it| it.is_learner && !it.is_observer);
+        let spares: Vec<Spare> = learners.filter(is_ready).map(spare).collect();
+        // The zone of a voter that is being replaced is free.
+        let stays = |member: &&Member| {
+            let downtime = self.health.peer_health.downtimes.with_quorum(member.id);
+            !member.is_learner
+                && !member.client_urls.is_empty()
+                && downtime.time < autopilot.remove_after
+        };
+        let voters: Vec<_> =
+            members.iter().filter(stays).map(|it| deployment(it).placement).collect();
+        best_spare(&spares, &voters)
     }
 
     /// Decides, and asks the peers about a member before its removal. One that they have heard is not dead.
@@ -141,13 +170,10 @@ impl<E: Environment> Pilot<E> {
     }
 
     /// The number of voters that the cluster is to have.
-    fn voters_wanted(&self, autopilot: &Autopilot, members: &[Member]) -> usize {
+    fn voters_wanted(&self, members: &[Member]) -> usize {
         let numbers = |of_learners: bool| {
             let group = members.iter().filter(|it| it.is_learner == of_learners && !it.is_observer);
-            let number = |it: &Member| match self.raft.is_me(it.id) {
-                true => Some(autopilot.voters),
-                false => self.health.peer_health.voters_wanted_by(it.id),
-            };
+            let number = |it: &Member| self.health.deployment_of(it.id).voters_wanted;
             group.filter_map(number).collect::<Vec<_>>()
         };
         voter_count::combine(&numbers(false), &numbers(true))
@@ -155,11 +181,11 @@ impl<E: Environment> Pilot<E> {
 
     /// True if this member has autopilot, and is a listed learner for which no vote is free.
     pub(crate) fn is_spare(&self) -> bool {
-        let Some(autopilot) = &self.raft.settings.autopilot else { return false };
         let members = self.raft.reader.members();
         let voter_count = members.iter().filter(|member| !member.is_learner).count();
-        members.iter().any(|member| self.raft.is_me(member.id) && member.is_learner)
-            && voter_count >= self.voters_wanted(autopilot, &members)
+        self.raft.settings.autopilot.is_some()
+            && members.iter().any(|member| self.raft.is_me(member.id) && member.is_learner)
+            && voter_count >= self.voters_wanted(&members)
     }
 
     /// The shortest downtime of a member that this one or any reachable peer has seen, since only this one may be cut off

@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | `joins` | any member; the leader decides | answers a newcomer, removes the member that it replaces, and adds it |
 //! | `maintenance` | the leader | promotes learners, and removes dead members |
+//! | `scale_down` | the leader, and a member that stops | removes the members that an orchestrator no longer runs |
 //! | `address` | every member | keeps its own peer URLs listed |
 //! | `announcements` | every member | makes the cluster known where no member answers |
 //!
@@ -16,16 +17,21 @@ mod announcements;
 mod joins;
 pub(crate) mod known_urls;
 mod maintenance;
+mod orchestrator;
+mod scale_down;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use self::known_urls::KnownUrls;
+use self::orchestrator::ScaleReader;
 use super::Changes;
 use crate::environment::Environment;
 use crate::health::Health;
 use crate::peers::Peers;
 use crate::raft::RaftMember;
 use crate::reads::Reads;
+
+pub use self::orchestrator::Orchestrator;
 
 /// Gathers the facts for [`kvorum_policy::membership`], and carries its decisions out.
 pub(crate) struct Pilot<E: Environment> {
@@ -35,6 +41,8 @@ pub(crate) struct Pilot<E: Environment> {
     pub(crate) reads: Arc<Reads>,
     pub(crate) changes: Arc<Changes<E>>,
     pub(crate) known_urls: Arc<KnownUrls>,
+    /// Set if an orchestrator runs this member.
+    pub(crate) scale: OnceLock<ScaleReader>,
     /// Held from the checks of a leader's decision until it is applied.
     pub(crate) turn: tokio::sync::Mutex<()>,
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod backups;
 pub(crate) mod capacity;
+pub(crate) mod deployment;
 pub(crate) mod endpoints;
 pub(crate) mod members;
 pub(crate) mod precautions;

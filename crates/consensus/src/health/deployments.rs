@@ -1,0 +1,70 @@
+//! Where each member runs, and what its operator or orchestrator wants of it. Members tell each other in their probe replies.
+
+use std::collections::BTreeMap;
+
+use kvorum_policy::membership::placement::Placement;
+use kvorum_proto::peer::ProbeReply;
+use kvorum_types::MemberId;
+use parking_lot::Mutex;
+
+use super::Health;
+use crate::environment::Environment;
+
+/// One member's report. That of an older version has the defaults.
+#[derive(Clone, Default)]
+pub(crate) struct Deployment {
+    pub(crate) placement: Placement,
+    /// The number of voters that it wants. None without autopilot.
+    pub(crate) voters_wanted: Option<usize>,
+    /// True once its orchestrator has told it to stop.
+    pub(crate) is_stopping: bool,
+}
+
+/// This member's report, and the last one of each other member.
+pub(crate) struct Deployments {
+    pub(crate) own: Mutex<Deployment>,
+    reported: Mutex<BTreeMap<MemberId, Deployment>>,
+}
+
+impl Deployments {
+    pub(crate) fn new(voters_wanted: Option<usize>) -> Deployments {
+        let own = Deployment { voters_wanted, ..Deployment::default() };
+        Deployments { own: Mutex::new(own), reported: Mutex::default() }
+    }
+
+    /// A reply that has only this member's report.
+    pub(super) fn own_reply(&self) -> ProbeReply {
+        let Deployment { placement, voters_wanted, is_stopping } = self.own.lock().clone();
+        ProbeReply {
+            zone: placement.zone,
+            node: placement.node,
+            voters_wanted: u32::try_from(voters_wanted.unwrap_or(0)).unwrap_or(u32::MAX),
+            is_stopping,
+            ..ProbeReply::default()
+        }
+    }
+
+    pub(super) fn record(&self, id: MemberId, reply: &ProbeReply) {
+        let deployment = Deployment {
+            placement: Placement { zone: reply.zone.clone(), node: reply.node.clone() },
+            voters_wanted: Some(reply.voters_wanted as usize).filter(|count| *count > 0),
+            is_stopping: reply.is_stopping,
+        };
+        self.reported.lock().insert(id, deployment);
+    }
+
+    /// Forgets all other members but these.
+    pub(super) fn retain(&self, ids: &[MemberId]) {
+        self.reported.lock().retain(|id, _| ids.contains(id));
+    }
+}
+
+impl<E: Environment> Health<E> {
+    /// The report of this member or of another.
+    pub(crate) fn deployment_of(&self, id: MemberId) -> Deployment {
+        match self.raft.is_me(id) {
+            true => self.deployments.own.lock().clone(),
+            false => self.deployments.reported.lock().get(&id).cloned().unwrap_or_default(),
+        }
+    }
+}

@@ -1,0 +1,27 @@
+//! The calls by which a member learns where it runs, and who starts and stops it.
+
+use kvorum_policy::membership::placement::Placement;
+
+use super::handle::Member;
+use crate::environment::Environment;
+use crate::membership::autopilot::Orchestrator;
+
+impl<E: Environment> Member<E> {
+    /// Names this member's zone and node, for the doctor and for the choice of spares.
+    pub fn set_placement(&self, placement: Placement) {
+        self.inner.health.deployments.own.lock().placement = placement;
+    }
+
+    /// Lets the autopilot follow an orchestrator's number of replicas. To be called once, on the runtime the member was
+    /// started on.
+    pub fn set_orchestrator(&self, orchestrator: Box<dyn Orchestrator>) {
+        self.inner.pilot.set_orchestrator(orchestrator);
+    }
+
+    /// Waits for this member's removal if its orchestrator will not start it again; it then ends with
+    /// [`FatalError::Removed`](crate::FatalError::Removed). To be called before a shutdown, on the runtime the member was
+    /// started on.
+    pub async fn leave_if_surplus(&self) {
+        self.inner.raft.or_stopped(self.inner.pilot.await_release()).await;
+    }
+}

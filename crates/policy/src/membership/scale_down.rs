@@ -1,0 +1,239 @@
+//! Decides when members leave a cluster whose orchestrator has lowered its number of replicas.
+//!
+//! A StatefulSet that goes from seven replicas to three stops four pods at once, which would end the quorum. So a **surplus**
+//! member keeps voting after its signal ([`next_stop_step`]), and the leader removes one at a time ([`decide`]).
+//!
+//! The signal is the same for a restart, and a member that gave up its vote at each restart could not help a quorum when it
+//! returns. So both decisions rest on the number of replicas, which each side reads for itself.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use kvorum_types::MemberId;
+
+use super::Member;
+
+/// The time for which a member that stops tries to read the number of replicas.
+const READ_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// The time for which a surplus member waits for its removal. The pod's grace period usually ends before.
+pub const LEAVE_TIME_MAX: Duration = Duration::from_secs(600);
+
+/// The members that an orchestrator is to run. Each is named by the prefix and an ordinal.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct Scale {
+    /// The beginning of their names, such as `kvorum-`.
+    pub prefix: String,
+    /// Their ordinals. Empty for a cluster that is switched off as a whole.
+    pub ordinals: Range<u32>,
+}
+
+impl Scale {
+    /// True if the orchestrator stops the member of this name for good.
+    pub fn is_surplus(&self, name: &str) -> bool {
+        let ordinal = name.strip_prefix(&self.prefix).and_then(|it| it.parse::<u32>().ok());
+        !self.ordinals.is_empty() && ordinal.is_some_and(|it| it >= self.ordinals.end)
+    }
+
+    /// The same for a listed member. One that has not started has no name yet, but its host has the name of its pod.
+    fn is_surplus_member(&self, member: &Member) -> bool {
+        let host = member
+            .peer_urls
+            .first()
+            .and_then(|url| url.split_once("://")?.1.split(['.', ':']).next());
+        self.is_surplus(host.filter(|_| !member.has_started).unwrap_or(&member.name))
+    }
+}
+
+/// The reason why the scale is not known.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct ScaleError {
+    /// The text for the operator.
+    pub message: String,
+    /// True if the orchestrator has refused the request, as it does after an uninstall. False if a retry may succeed.
+    pub is_refusal: bool,
+}
+
+/// The next step of a member that has got the signal to stop.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum StopStep {
+    /// It will be started again, and stops with its vote.
+    Stop,
+    /// It is surplus, and runs until it is removed.
+    AwaitRemoval,
+    /// It reads the scale again.
+    Retry,
+    /// It stops with its vote, although it may not return.
+    Abort,
+}
+
+/// The step after a reading of the scale, `waited` after the signal. `last` is the step before.
+pub fn next_stop_step(
+    name: &str,
+    scale: &Result<Scale, ScaleError>,
+    last: StopStep,
+    waited: Duration,
+) -> StopStep {
+    match scale {
+        Ok(scale) if !scale.is_surplus(name) => StopStep::Stop,
+        _ if waited >= LEAVE_TIME_MAX => StopStep::Abort,
+        Ok(_) => StopStep::AwaitRemoval,
+        Err(error) if error.is_refusal => StopStep::Abort,
+        Err(_) if last == StopStep::AwaitRemoval => StopStep::AwaitRemoval,
+        Err(_) if waited < READ_TIME_MAX => StopStep::Retry,
+        Err(_) => StopStep::Abort,
+    }
+}
+
+/// The members as the leader sees them.
+pub struct Facts {
+    /// All members.
+    pub replicas: Vec<Replica>,
+    /// The member that decides.
+    pub leader: MemberId,
+    /// True if no removed member still counts for the quorum.
+    pub is_settled: bool,
+}
+
+/// One member, as the leader sees it.
+pub struct Replica {
+    /// Its row in the member list.
+    pub member: Member,
+    /// True if it answers, and has the recent entries.
+    pub keeps_up: bool,
+    /// True if it has reported the signal to stop.
+    pub is_stopping: bool,
+    /// True if it has not answered for some election timeouts.
+    pub is_unresponsive: bool,
+}
+
+impl Replica {
+    /// True if it may be removed, should it be surplus. Any other member would join again.
+    pub fn is_departing(&self) -> bool {
+        self.is_stopping || self.is_unresponsive
+    }
+}
+
+/// The leader's next step.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Step {
+    /// No member is surplus.
+    Done,
+    /// No surplus member can be removed now. Nor may a dead one that stays: the cluster will need its vote.
+    Wait,
+    /// Removes a surplus member.
+    Remove(MemberId),
+}
+
+/// The next step towards `scale`.
+pub fn decide(facts: &Facts, scale: &Scale) -> Step {
+    let is_surplus = |replica: &Replica| scale.is_surplus_member(&replica.member);
+    if !facts.replicas.iter().any(is_surplus) {
+        return Step::Done;
+    }
+    let voters = || facts.replicas.iter().filter(|it| !it.member.is_learner);
+    // Writes must not end up on fewer disks than a quorum of the new size has.
+    let has_enough_disks = voters().filter(|it| !is_surplus(it)).count() > scale.ordinals.len() / 2;
+    let keeps_quorum = |without: &Replica| {
+        let rest = || voters().filter(|it| it.member.id != without.member.id);
+        // A surplus member waits for its turn. Any other that stops is gone in a moment.
+        let working = rest().filter(|it| it.keeps_up && (is_surplus(it) || !it.is_stopping));
+        facts.is_settled && working.count() > rest().count() / 2
+    };
+    // No quorum misses an unresponsive voter, and an earlier removal may be unable to take effect beside it.
+    let can_go = |it: &Replica| {
+        it.member.is_learner || (has_enough_disks && (it.is_unresponsive || keeps_quorum(it)))
+    };
+    let removable =
+        facts.replicas.iter().filter(|it| is_surplus(it) && it.is_departing() && can_go(it));
+    let first = removable.min_by_key(|it| (it.keeps_up, it.member.id == facts.leader));
+    first.map_or(Step::Wait, |it| Step::Remove(it.member.id))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn scale(replicas: u32) -> Scale {
+        Scale { prefix: "kv-".to_owned(), ordinals: 0..replicas }
+    }
+
+    /// One letter for each member, whose id and ordinal are its position. `V` is a voter, `S` one that stops, and `X` a leader
+    /// that stops. `b` is behind, `d` is dead, and `n` has died without a name. `L` is a learner, and `l` a dead one.
+    fn facts(letters: &str) -> Facts {
+        let replica = |(id, letter): (u64, char)| Replica {
+            member: Member {
+                id: MemberId(id),
+                name: if letter == 'n' { String::new() } else { format!("kv-{id}") },
+                peer_urls: vec![format!("http://kv-{id}.kv-peers:2380")],
+                has_started: letter != 'n',
+                is_learner: "Ll".contains(letter),
+                is_observer: false,
+            },
+            keeps_up: letter.is_ascii_uppercase(),
+            is_stopping: "SX".contains(letter),
+            is_unresponsive: "dnl".contains(letter),
+        };
+        Facts {
+            replicas: (0..).zip(letters.chars()).map(replica).collect(),
+            leader: MemberId(letters.find('X').unwrap_or(0) as u64),
+            is_settled: true,
+        }
+    }
+
+    #[test]
+    fn a_surplus_member_is_removed_only_if_the_rest_can_do_without_it() {
+        let remove = |id| Step::Remove(MemberId(id));
+        let cases = [
+            ("a restart", "VVS", 3, Step::Done),
+            ("all are switched off", "SSS", 0, Step::Done),
+            ("they have no signal yet", "VVVVV", 3, Step::Wait),
+            ("a majority leaves", "VVVSSSS", 3, remove(3)),
+            ("the leader goes last", "VXS", 1, remove(2)),
+            ("the last but one", "VX", 1, remove(1)),
+            ("a dead one goes first", "VVVSd", 3, remove(4)),
+            ("also without a name", "VVVn", 3, remove(3)),
+            ("the one that stays restarts", "SSS", 1, Step::Wait),
+            ("it is behind", "bXS", 1, Step::Wait),
+            ("it has no vote yet", "LXSS", 1, Step::Wait),
+            ("one of three that stay is down", "VVdS", 3, remove(3)),
+            ("two are", "VddSS", 3, Step::Wait),
+            ("one disk would be left", "VLLSd", 3, Step::Wait),
+            ("no quorum needs a learner", "VLLSl", 3, remove(4)),
+        ];
+        for (name, letters, replicas, expected) in cases {
+            assert_eq!(decide(&facts(letters), &scale(replicas)), expected, "{name}");
+        }
+        let unsettled = |letters| decide(&Facts { is_settled: false, ..facts(letters) }, &scale(1));
+        assert_eq!(unsettled("VS"), Step::Wait);
+        assert_eq!(unsettled("Vd"), remove(1));
+    }
+
+    #[test]
+    fn members_of_other_sets_are_never_surplus() {
+        for name in ["kv-observers-5", "other-5", "kv-", "kv-5a"] {
+            assert!(!scale(3).is_surplus(name), "{name}");
+        }
+    }
+
+    #[test]
+    fn a_member_delays_its_stop_only_while_it_may_be_surplus() {
+        use StopStep::{Abort, AwaitRemoval, Retry, Stop};
+        let error = |is_refusal| Err(ScaleError { message: "failed".to_owned(), is_refusal });
+        let cases = [
+            (Ok(scale(5)), Retry, 0, Stop),
+            (Ok(scale(0)), Retry, 0, Stop),
+            (Ok(scale(3)), Retry, 0, AwaitRemoval),
+            (Ok(scale(5)), AwaitRemoval, 20, Stop),
+            (Ok(scale(3)), AwaitRemoval, 600, Abort),
+            (error(false), Retry, 9, Retry),
+            (error(false), Retry, 10, Abort),
+            (error(false), AwaitRemoval, 20, AwaitRemoval),
+            (error(true), AwaitRemoval, 0, Abort),
+        ];
+        for (scale, last, seconds, expected) in cases {
+            let step = next_stop_step("kv-3", &scale, last, Duration::from_secs(seconds));
+            assert_eq!(step, expected, "{scale:?} after {last:?} and {seconds} s");
+        }
+    }
+}

@@ -1,0 +1,86 @@
+//! Tells a member its zone, its node and its StatefulSet. Its start never waits for Kubernetes.
+
+use std::io;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use kvorum_consensus::Orchestrator;
+use kvorum_peer::CoreMember;
+use kvorum_policy::membership::placement::Placement;
+use kvorum_policy::membership::scale_down::{Scale, ScaleError};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+use tracing::{info, warn};
+
+use super::kubernetes::ApiServer;
+use crate::config::{ConfigError, MemberConfig};
+
+/// The time limit of a request for the zone, and the pause before the next one.
+const ZONE_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The surroundings of a member, by its settings.
+pub(super) struct Deployment {
+    placement: Placement,
+    statefulset: Option<StatefulSet>,
+    /// Set if the zone is to be read from the node.
+    zone_source: Option<ApiServer>,
+}
+
+struct StatefulSet {
+    name: String,
+    api: ApiServer,
+}
+
+impl Deployment {
+    pub(super) fn of(config: &MemberConfig) -> Result<Deployment, ConfigError> {
+        let role = &config.role;
+        let api = || ApiServer::of_pod(&role.service_account_dir);
+        let statefulset = |name: &str| api().map(|api| StatefulSet { name: name.to_owned(), api });
+        Ok(Deployment {
+            placement: Placement { zone: role.zone.clone(), node: role.node.clone() },
+            statefulset: config.statefulset().map(statefulset).transpose()?,
+            zone_source: (role.reads_zone_from_node && role.zone.is_none())
+                .then(api)
+                .transpose()?,
+        })
+    }
+
+    pub(super) fn apply(self, member: &CoreMember, tasks: &mut JoinSet<()>) {
+        member.set_placement(self.placement.clone());
+        if let Some(statefulset) = self.statefulset {
+            member.set_orchestrator(Box::new(statefulset));
+        }
+        if let Some((api, node)) = self.zone_source.zip(self.placement.node) {
+            tasks.spawn(read_zone(member.clone(), api, node));
+        }
+    }
+}
+
+impl Orchestrator for StatefulSet {
+    fn scale(&self) -> BoxFuture<'_, Result<Scale, ScaleError>> {
+        let reading = self.api.replicas(&self.name).map(|replicas| match replicas {
+            Ok(replicas) => Ok(Scale { prefix: format!("{}-", self.name), ordinals: 0..replicas }),
+            Err(error) => {
+                Err(ScaleError { message: error.to_string(), is_refusal: error.is_refusal() })
+            }
+        });
+        reading.boxed()
+    }
+}
+
+async fn read_zone(member: CoreMember, api: ApiServer, node: String) {
+    loop {
+        let answered = timeout(ZONE_INTERVAL, api.zone(&node)).await;
+        match answered.unwrap_or_else(|elapsed| Err(io::Error::from(elapsed).into())) {
+            Ok(zone) => {
+                info!(node, zone, "read the zone of this member's node");
+                return member.set_placement(Placement { zone, node: Some(node) });
+            }
+            Err(error) => {
+                warn!(node, %error, "cannot read the zone of this member's node, retrying; let its service account get nodes");
+            }
+        }
+        sleep(ZONE_INTERVAL).await;
+    }
+}

@@ -1,0 +1,84 @@
+//! Answers the two requests that members send to the API server of Kubernetes. `make helm` uses a real one.
+
+use std::io;
+use std::sync::{Arc, Mutex};
+
+use kvorum_tls::{KeyPair, Settings, Tls};
+use serde_json::json;
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::net::{TcpListener, TcpStream};
+
+use super::node::Node;
+
+pub struct ApiServer {
+    files: Node,
+    port: u16,
+    tls: Tls,
+    replicas: Mutex<usize>,
+}
+
+impl ApiServer {
+    /// Serves until the test's runtime ends.
+    pub async fn start() -> Arc<ApiServer> {
+        let files = Node::new();
+        files.certify(&["ca.crt"], &[["tls.crt", "tls.key"]]);
+        files.write("namespace", "stores");
+        let certificate = Some(KeyPair::new(files.path("tls.crt"), files.path("tls.key")));
+        let tls = Tls::load(Settings { certificate, ..Settings::default() }).unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let server = Arc::new(ApiServer { files, port, tls, replicas: Mutex::default() });
+        server.set_token("valid");
+        let serving = server.clone();
+        tokio::spawn(async move {
+            while let Ok((socket, _)) = listener.accept().await {
+                tokio::spawn(serving.clone().answer(socket));
+            }
+        });
+        server
+    }
+
+    /// The variables of a pod.
+    pub fn variables(&self) -> [String; 3] {
+        [
+            "KUBERNETES_SERVICE_HOST=127.0.0.1".to_owned(),
+            format!("KUBERNETES_SERVICE_PORT={}", self.port),
+            format!("KVORUM_SERVICE_ACCOUNT_DIR={}", self.files.path("").display()),
+        ]
+    }
+
+    pub fn set_replicas(&self, replicas: usize) {
+        *self.replicas.lock().unwrap() = replicas;
+    }
+
+    /// Replaces the token of the pods. Only `valid` is accepted.
+    pub fn set_token(&self, token: &str) {
+        self.files.write("token", token);
+    }
+
+    async fn answer(self: Arc<Self>, socket: TcpStream) -> io::Result<()> {
+        let mut stream = BufReader::new(self.tls.accept(socket).await?);
+        let mut head = String::new();
+        while stream.read_line(&mut head).await? > "\r\n".len() {}
+        let (status, body) = match head.split(' ').nth(1).unwrap_or_default() {
+            _ if !head.contains("Bearer valid\r\n") => {
+                (403, json!({"message": "no role allows this"}))
+            }
+            "/apis/apps/v1/namespaces/stores/statefulsets/my-kv/scale" => {
+                match *self.replicas.lock().unwrap() {
+                    0 => (200, json!({"kind": "Scale", "spec": {}})),
+                    replicas => (200, json!({"kind": "Scale", "spec": {"replicas": replicas}})),
+                }
+            }
+            "/api/v1/nodes/n1" => {
+                (200, json!({"metadata": {"labels": {"topology.kubernetes.io/zone": "east"}}}))
+            }
+            _ => (404, json!({})),
+        };
+        let body = body.to_string();
+        let response =
+            format!("HTTP/1.1 {status} \r\ncontent-length: {}\r\n\r\n{body}", body.len());
+        stream.write_all(response.as_bytes()).await?;
+        stream.flush().await
+    }
+}

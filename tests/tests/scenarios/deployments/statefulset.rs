@@ -1,0 +1,169 @@
+//! Members as the pods of a StatefulSet: its replicas change, and its pods have nodes and zones.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::thread;
+
+use kvorum_client::{Client, Config};
+use kvorum_testkit::{Port, Process, eventually};
+
+use super::api_server::ApiServer;
+use super::node::{Node, log_when_ready};
+
+struct Pods {
+    running: BTreeMap<usize, Process>,
+    slots: Vec<Slot>,
+    api: Arc<ApiServer>,
+}
+
+/// The volume and the addresses of an ordinal.
+struct Slot {
+    node: Node,
+    client: Port,
+    peer: Port,
+}
+
+fn url(port: &Port) -> String {
+    format!("http://127.0.0.1:{}", port.number())
+}
+
+impl Pods {
+    async fn new(replicas: usize) -> Pods {
+        let slot = |_| Slot { node: Node::new(), client: Port::reserve(), peer: Port::reserve() };
+        let api = ApiServer::start().await;
+        api.set_replicas(replicas);
+        Pods { running: BTreeMap::new(), slots: (0..5).map(slot).collect(), api }
+    }
+
+    /// Starts pods, of which the first three are the initial members.
+    fn start(&mut self, ordinals: Range<usize>, extra_flags: &str) {
+        let listed =
+            [0, 1, 2].map(|it| format!("my-kv-{it}={}", url(&self.slots[it].peer))).join(",");
+        for ordinal in ordinals {
+            let Slot { node, client, peer } = &self.slots[ordinal];
+            let [client, peer] = [client, peer].map(url);
+            let flags = format!(
+                "--name=my-kv-{ordinal} --initial-cluster={listed} --autopilot --autopilot-statefulset \
+                 --listen-client-urls={client} --advertise-client-urls={client} \
+                 --listen-peer-urls={peer} --initial-advertise-peer-urls={peer} {extra_flags}"
+            );
+            let mut flags: Vec<String> = flags.split_whitespace().map(str::to_owned).collect();
+            node.write("secret", "0123456789abcdef");
+            flags.push(format!("--autopilot-secret-file={}", node.path("secret").display()));
+            flags.push(format!("--data-dir={}", node.path("data").display()));
+            self.running.insert(ordinal, node.start(&flags, &self.api.variables()));
+        }
+    }
+
+    /// Sends SIGTERM to pods at once, and waits for their end.
+    fn delete(&mut self, ordinals: Range<usize>) {
+        thread::scope(|scope| {
+            for mut process in ordinals.map(|it| self.running.remove(&it).unwrap()) {
+                scope.spawn(move || assert!(process.terminate().0.success(), "{}", process.log()));
+            }
+        });
+    }
+
+    fn kill(&mut self, ordinal: usize) {
+        self.running.remove(&ordinal).unwrap().kill();
+    }
+
+    fn client(&self) -> Client {
+        Client::new(Config::new([url(&self.slots[0].client)])).unwrap()
+    }
+
+    /// Waits until these pods are the voters, and returns their ids.
+    async fn await_voters(&self, ordinals: &[usize]) -> Vec<u64> {
+        let client = self.client();
+        eventually("other voters", async || {
+            let members =
+                client.member_list(true).await.map_err(|error| error.to_string())?.members;
+            let voters: BTreeMap<_, _> = members
+                .into_iter()
+                .filter(|it| !it.is_learner)
+                .map(|it| (it.name, it.id))
+                .collect();
+            match ordinals.iter().map(|it| format!("my-kv-{it}")).eq(voters.keys().cloned()) {
+                true => Ok(voters.into_values().collect()),
+                false => Err(format!("{voters:?}")),
+            }
+        })
+        .await
+    }
+
+    /// Waits until the doctor's evidence has a text, or lacks it.
+    async fn await_evidence(&self, text: &str, is_expected: bool) {
+        eventually(text, async || match self.client().diagnose().await {
+            Ok(found)
+                if found.findings.iter().any(|it| it.evidence.contains(text)) == is_expected =>
+            {
+                Ok(())
+            }
+            other => Err(format!("{other:?}")),
+        })
+        .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_majority_leaves_at_once_and_joins_again_on_its_old_volumes() {
+    let mut pods = Pods::new(5).await;
+    pods.start(0..5, "--autopilot-voters=7");
+    let ids = pods.await_voters(&[0, 1, 2, 3, 4]).await;
+    pods.kill(4);
+    pods.api.set_replicas(1);
+    pods.delete(1..4);
+    assert_eq!(pods.await_voters(&[0]).await, ids[..1]);
+    eventually("a write", async || pods.client().put("key", "value").await).await;
+
+    pods.api.set_replicas(3);
+    pods.start(1..3, "");
+    let grown = pods.await_voters(&[0, 1, 2]).await;
+    assert_ne!(grown[1], ids[1]);
+
+    // Neither a restart nor a pause of the whole set costs a vote.
+    pods.delete(2..3);
+    pods.api.set_replicas(0);
+    pods.delete(0..2);
+    pods.api.set_replicas(3);
+    pods.start(0..3, "");
+    assert_eq!(pods.await_voters(&[0, 1, 2]).await, grown);
+    assert!(pods.client().get("key").await.unwrap().is_some());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pod_that_may_not_read_the_replicas_is_reported_and_stops_with_its_vote() {
+    let mut pods = Pods::new(3).await;
+    pods.api.set_token("other");
+    pods.start(0..3, "");
+    pods.await_voters(&[0, 1, 2]).await;
+    pods.await_evidence("403 Forbidden: no role allows this", true).await;
+    pods.api.set_replicas(2);
+    pods.delete(2..3);
+    pods.await_voters(&[0, 1, 2]).await;
+
+    pods.api.set_token("valid");
+    pods.await_voters(&[0, 1]).await;
+    pods.await_evidence("cannot read the replicas", false).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn voters_that_fail_together_are_reported_and_a_spare_keeps_the_zones_apart() {
+    let mut pods = Pods::new(5).await;
+    let flags = |placement: &str| format!("--autopilot-remove-after=5s {placement}");
+    pods.start(0..2, &flags("--node=n1 --zone-from-node"));
+    pods.start(2..3, &flags("--node=n2 --zone=west"));
+    pods.await_evidence("node n1 stops the cluster: it has 2 of 3 voters (my-kv-0, my-kv-1)", true)
+        .await;
+    pods.await_evidence("zone east stops the cluster", true).await;
+
+    pods.start(3..4, &flags("--zone=west --leader-priority=9"));
+    pods.start(4..5, &flags("--zone=north"));
+    for spare in [3, 4] {
+        log_when_ready(&pods.running[&spare]).await;
+    }
+    pods.kill(1);
+    pods.await_voters(&[0, 2, 4]).await;
+    pods.await_evidence("the loss of", false).await;
+}
