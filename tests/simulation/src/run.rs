@@ -21,6 +21,7 @@ use crate::machine_id::MachineId;
 use crate::migration;
 use crate::profile::Profile;
 use crate::runtime::{Scheduler, Stuck, scheduler, words_of};
+use crate::switches::{AutopilotSwitch, Switches};
 use crate::trial::Trial;
 use crate::workload::connection::ClientWorld;
 use crate::workload::record::{History, Recorder};
@@ -43,6 +44,19 @@ const LASTING: [Kind; 9] = [
     Kind::FullDisk,
 ];
 const REPEATED_MAX: u64 = 3;
+
+/// The faults of pods, beside the lasting ones. No operator changes their members, flags or addresses.
+const OF_PODS: [Kind; 9] = [
+    Kind::PowerLossEverywhere,
+    Kind::LongOutage,
+    Kind::Reset,
+    Kind::SlowLink,
+    Kind::SlowDisk,
+    Kind::ClockRate,
+    Kind::LeaderMove,
+    Kind::LateAnswers,
+    Kind::Wiped,
+];
 
 /// The outcome of a run.
 #[derive(Clone, Debug)]
@@ -147,6 +161,26 @@ impl Plan {
         Plan { seed, profile, faults, mix, trial: None, cut }
     }
 
+    /// Draws the plan of a seed in which the members are pods, and their number changes.
+    pub fn draw_scaling(seed: u64) -> Plan {
+        let mut random = Random::new(seed);
+        let mut profile = Profile::draw(|bound| random.below(bound));
+        // Half of the seeds show that no shrink waits for the removal of dead members.
+        let remove_after_elections = if random.below(2) == 0 { 8 } else { 1_000_000 };
+        let autopilot =
+            Some(AutopilotSwitch { voters: 1, joining_count: 0, remove_after_elections });
+        profile.switches =
+            Switches { autopilot, scales: true, has_observers: false, ..profile.switches };
+        profile.auto_promote = false;
+        profile.weights.retain(|(kind, _)| LASTING.contains(kind) || OF_PODS.contains(kind));
+        profile.time *= 2;
+        profile.fault_interval *= 3;
+        let faults = faults::draw(&profile, |bound| random.below(bound));
+        let mix = Mix::draw(|bound| random.below(bound));
+        let cut = Cut { faults: (0..faults.len()).collect(), time: profile.time, mix };
+        Plan { seed, profile, faults, mix, trial: None, cut }
+    }
+
     /// The faults that are run, with their times.
     pub fn kept(&self) -> Vec<(Duration, Fault)> {
         let mut at = Duration::ZERO;
@@ -234,6 +268,9 @@ impl Plan {
             migration::run(&world, self.kept(), self.cut.time).await;
             return world.now();
         }
+        if self.profile.switches.scales {
+            world.start_scaling();
+        }
         let last = workload::start(&world, self.cut.mix, recorder);
         let administrator = administrator::run(world.clone(), self.profile.switches);
         world.spawn(administrator.boxed());
@@ -250,12 +287,10 @@ impl Plan {
         }
         world.sleep(self.cut.time.saturating_sub(passed)).await;
         world.end();
-        world.hold().await;
-        world.examine().await;
-        if self.profile.switches.follows_doctor {
-            self.treat(&world).await;
+        match self.profile.switches.scales {
+            true => world.finish_scaling().await,
+            false => self.hold_faults(&world).await,
         }
-        world.release();
         repair(&world).await;
         let calm_since = world.be_calm();
         let finishing = last.run(&world, recorder);
@@ -276,6 +311,16 @@ impl Plan {
             Either::Right(_) => world.note_wrong("the last phase exceeds its time limit"),
         }
         calm_since
+    }
+
+    /// Shows the faults to the judges of the quorum and of the doctor, before they are repaired.
+    async fn hold_faults(&self, world: &World) {
+        world.hold().await;
+        world.examine().await;
+        if self.profile.switches.follows_doctor {
+            self.treat(world).await;
+        }
+        world.release();
     }
 
     /// Repeats some faults, all at once, and leaves them to the doctor. An operator who is busy with another fault does not.

@@ -8,6 +8,7 @@ use std::fmt;
 use std::time::Duration;
 
 use crate::run::{Outcome, Plan};
+use crate::switches::Switches;
 use crate::workload::Mix;
 
 pub use crate::cut::{Cut, Numbers};
@@ -85,9 +86,11 @@ pub fn command(plan: &Plan) -> String {
     // A debug assertion that has failed would not fail again in a release build.
     let profile = if cfg!(debug_assertions) { " --profile test" } else { " --release" };
     let program = format!("cargo run{profile} -p kvorum-simulation --bin kvorum-sim");
-    let migrates = plan.profile.switches.migrates;
-    let drawn = if migrates { Plan::draw_migration(plan.seed) } else { Plan::draw(plan.seed) };
-    let mode = if migrates { " --migration" } else { "" };
+    let (mode, drawn) = match plan.profile.switches {
+        Switches { migrates: true, .. } => (" --migration", Plan::draw_migration(plan.seed)),
+        Switches { scales: true, .. } => (" --scaling", Plan::draw_scaling(plan.seed)),
+        _ => ("", Plan::draw(plan.seed)),
+    };
     let is_whole = plan.cut == drawn.cut;
     let cut = if is_whole { String::new() } else { format!(" {}", plan.cut) };
     let seed = plan.seed;

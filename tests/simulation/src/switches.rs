@@ -18,6 +18,8 @@ pub struct Switches {
     pub priorities: Option<u64>,
     /// The cluster migrates to an etcd and back, with clients of its own. Only `--migration` sets it.
     pub migrates: bool,
+    /// The members are the pods of a StatefulSet whose replicas change. Only `--scaling` sets it.
+    pub scales: bool,
     /// An administrator sets and deletes quotas that the clients' writes exceed.
     pub has_quotas: bool,
     /// Clients write as a user whose permissions an administrator changes.

@@ -37,6 +37,9 @@ struct Options {
     /// Migrate to a simulated etcd and back, again and again, in place of the usual clients.
     #[arg(long, conflicts_with_all = ["only_autopilot", "backups", "history"])]
     migration: bool,
+    /// Run the members as the pods of a StatefulSet whose replicas change again and again.
+    #[arg(long, conflicts_with_all = ["backups", "migration"])]
+    scaling: bool,
     /// End after this many minutes.
     #[arg(long)]
     minutes: Option<u64>,
@@ -124,7 +127,13 @@ impl Options {
 
     /// The plan of a seed with the cuts from the command line.
     fn plan(&self, seed: u64) -> Plan {
-        let mut plan = if self.migration { Plan::draw_migration(seed) } else { Plan::draw(seed) };
+        let mut plan = if self.migration {
+            Plan::draw_migration(seed)
+        } else if self.scaling {
+            Plan::draw_scaling(seed)
+        } else {
+            Plan::draw(seed)
+        };
         if let Some(faults) = &self.faults {
             plan.cut.faults = faults.places();
         }

@@ -41,6 +41,7 @@ mod rot;
 mod scripted;
 mod sightings;
 mod state_damage;
+mod statefulset;
 mod wipe;
 mod workers;
 
@@ -70,6 +71,7 @@ use self::network::Links;
 use self::node::Node;
 use self::scripted::Interceptor;
 use self::sightings::Logs;
+use self::statefulset::StatefulSet;
 use crate::machine_id::MachineId;
 use crate::profile::{Profile, SILENCE_MAX};
 use crate::runtime::{GroupId, SimRuntime, scheduler};
@@ -154,6 +156,7 @@ struct State {
     second_world: Option<World>,
     /// In such a world: the last entry that was acknowledged before it was copied.
     split_at: Option<Position>,
+    statefulset: StatefulSet,
 }
 
 impl State {
@@ -220,6 +223,7 @@ impl World {
             guard: None,
             second_world: None,
             split_at: None,
+            statefulset: StatefulSet::default(),
         };
         let shared = Shared {
             profile,

@@ -107,7 +107,10 @@ impl Node {
 
 impl World {
     pub(super) async fn run_member(&self, id: MachineId) {
-        let autopilot = self.autopilot_of(id);
+        let mut autopilot = self.autopilot_of(id);
+        if self.profile().switches.scales {
+            autopilot = autopilot.map(|it| self.with_chart_flags(it));
+        }
         let autopilot = autopilot.as_ref();
         let may_rejoin = |error: &StartError| {
             !self.node_is(id, |node| node.is_forced)
@@ -181,6 +184,9 @@ impl World {
         self.note(format_args!("{id} runs as {member_id}"));
         self.record_observation(id, Observation::Started);
         self.count_decisions(id, member);
+        if profile.switches.scales {
+            member.set_orchestrator(Box::new(self.clone()));
+        }
         let name = self.name_of(id);
         let is_observer = profile.switches.is_observer(name, profile.member_count);
         drop(SimRuntime::spawn(announce(member.clone(), name, is_observer)));

@@ -47,7 +47,11 @@ impl World {
     pub fn record_voter_count(&self) {
         let Some(switch) = self.profile().switches.autopilot else { return };
         let event = Event::WaitedForVoters {
-            wanted: switch.voters,
+            wanted: if self.profile().switches.scales {
+                self.replicas() as usize
+            } else {
+                switch.voters
+            },
             machine_count: self.voting_machines().len(),
             voter_count: self.newest_voters().iter().map(BTreeSet::len).min().unwrap_or(0),
         };

@@ -5,6 +5,7 @@ mod calm;
 mod faults;
 mod migration;
 mod patches;
+mod scaling;
 mod script;
 mod seeds;
 mod shrinking;
