@@ -327,6 +327,10 @@ fn unused_warning(variable: &str) -> Option<String> {
         Some(_) => None,
         // A variable of a flag that only etcd has was judged before.
         None if flag.as_deref().is_some_and(|flag| find_unsupported(flag).is_some()) => None,
+        // Bitnami's image turns authentication on by this variable.
+        None if variable == "ETCD_ROOT_PASSWORD" => Some(format!(
+            "unrecognized environment variable {variable}: it does not turn authentication on, use --root-password-file"
+        )),
         None => Some(format!("unrecognized environment variable {variable}")),
     }
 }

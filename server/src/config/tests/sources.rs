@@ -69,6 +69,7 @@ fn different_settings_are_refused_by_name() {
 fn variables_without_effect_cause_warnings() {
     let environment = [
         ("ETCD_QUOTA_BACKEND_BYTES", ""),
+        ("ETCD_ROOT_PASSWORD", "secret"),
         ("ETCD_SERVICE_HOST", "10.0.0.1"),
         ("ETCD_log_level", "debug"),
         ("KVORUM_NO_SUCH", "1"),
@@ -81,6 +82,7 @@ fn variables_without_effect_cause_warnings() {
     assert_eq!(
         warnings,
         [
+            "unrecognized environment variable ETCD_ROOT_PASSWORD: it does not turn authentication on, use --root-password-file",
             "unrecognized environment variable ETCD_SERVICE_HOST",
             "unrecognized environment variable ETCD_log_level",
             "unrecognized environment variable KVORUM_NO_SUCH",
