@@ -66,6 +66,14 @@ class Container:
     def log(self) -> str:
         return output("podman", "logs", self.name)
 
+    def catches(self, number: int) -> bool:
+        """True if the container's first process has a handler for this signal."""
+        state = self.state()
+        expect(state["Running"], f"{self.name} has ended:\n{self.log()}")
+        status = Path(f"/proc/{state['Pid']}/status").read_text()
+        mask = status.partition("SigCgt:")[2].split()[0]
+        return bool(int(mask, 16) >> (number - 1) & 1)
+
     def await_health(self) -> None:
         """Waits until the health check passes that people give to etcd."""
 

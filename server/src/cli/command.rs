@@ -21,7 +21,9 @@ use tokio::time::timeout;
 use tracing::{info, warn};
 
 use super::drill::Subject;
-use super::process::{Failure, Signals, exit, exit_code, failed, raise_descriptor_limit, removed};
+use super::process::{
+    Failure, Signals, catch_if_init, exit, exit_code, failed, raise_descriptor_limit, removed,
+};
 use super::snapshot::{dump, location, restore, salvage, status};
 use super::{dev, downgrade_layout, drill, systemd, wal};
 use crate::api::relay::Relay;
@@ -55,6 +57,11 @@ fn run_collected(arguments: Vec<OsString>, environment: Vec<(OsString, OsString)
             return ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(1));
         }
     };
+    if !matches!(action, Action::Serve(..) | Action::Follow(..) | Action::Dev(_))
+        && let Err(error) = catch_if_init()
+    {
+        return failed(error);
+    }
     match action {
         Action::Print(text) => {
             out!("{text}");

@@ -2,6 +2,8 @@
 
 use std::fmt::Display;
 use std::process::ExitCode;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -11,6 +13,9 @@ use crate::telemetry::logging;
 
 /// Limit on open file descriptors that the process asks for, up to the system's hard limit.
 const DESCRIPTORS_REQUESTED: u64 = 1 << 20;
+
+/// True once a command reacts to the signals itself.
+static ARE_HANDLED: AtomicBool = AtomicBool::new(false);
 
 /// The error that ends a command. It is only printed, so any error converts to it.
 pub(crate) type Failure = Box<dyn std::error::Error + Send + Sync>;
@@ -24,6 +29,12 @@ pub(crate) struct Signals {
 impl Signals {
     /// Starts to catch the signals; from now on they no longer kill the process.
     pub(crate) fn listen() -> Result<Signals, Failure> {
+        let signals = Signals::catch()?;
+        ARE_HANDLED.store(true, Ordering::Release);
+        Ok(signals)
+    }
+
+    fn catch() -> Result<Signals, Failure> {
         let listen =
             |kind| signal(kind).map_err(|error| format!("cannot listen for signals: {error}"));
         let terminate = listen(SignalKind::terminate())?;
@@ -37,6 +48,23 @@ impl Signals {
             _ = self.interrupt.recv() => "SIGINT",
         }
     }
+}
+
+/// Lets the signals end the first process of a container, to which the system delivers only those that it catches.
+pub(crate) fn catch_if_init() -> Result<(), Failure> {
+    if std::process::id() != 1 {
+        return Ok(());
+    }
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
+    let mut signals = runtime.block_on(async { Signals::catch() })?;
+    thread::Builder::new().name("signals".into()).spawn(move || {
+        let name = runtime.block_on(signals.next());
+        if !ARE_HANDLED.load(Ordering::Acquire) {
+            errln!("kvorum: interrupted by {name}");
+            exit(1);
+        }
+    })?;
+    Ok(())
 }
 
 /// Raises the limit on open files as far as the system allows: every connection needs a descriptor, as do every segment

@@ -41,6 +41,7 @@ fn start() -> Result {
         let arguments = std::env::args_os().skip(1);
         return program::become_server("etcdutl", arguments);
     }
+    signals::catch_if_init()?;
     match cli::parse(std::env::args_os())? {
         Parsed::Print(text) => {
             output::terminal::standard().write_all(text.as_bytes())?;

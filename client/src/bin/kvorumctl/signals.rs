@@ -3,7 +3,7 @@
 //! | state of the program | SIGINT, SIGTERM | SIGHUP, SIGQUIT |
 //! |---|---|---|
 //! | from the start | the system ends it | the system ends it |
-//! | after [`restore_before_end`] | restores the terminal, then exits | restores the terminal, then exits |
+//! | as process 1, or after [`restore_before_end`] | restores the terminal, then exits | restores the terminal, then exits |
 //! | after [`Signals::catch`] | the command releases its locks and leases, then ends | as before |
 //!
 //! A process cannot go back to a state above, because the handlers of tokio stay installed.
@@ -11,6 +11,7 @@
 use std::future::poll_fn;
 use std::io;
 use std::process::exit;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::task::Poll;
@@ -24,8 +25,11 @@ use crate::failure::{Failure, Result};
 /// True once a command reacts to SIGINT and SIGTERM itself.
 static ARE_CAUGHT: AtomicBool = AtomicBool::new(false);
 
-/// True once a thread waits for the signals, to restore the terminal.
-static IS_RESTORING: AtomicBool = AtomicBool::new(false);
+/// True once a thread waits for the signals.
+static IS_WAITING: AtomicBool = AtomicBool::new(false);
+
+/// Restores the terminal.
+static RESTORE: OnceLock<fn()> = OnceLock::new();
 
 /// Added to a signal's number, this is the exit code by which shells tell that a signal has ended a program.
 const EXIT_CODE_BASE: i32 = 128;
@@ -56,15 +60,25 @@ impl Signals {
     }
 }
 
-/// Calls `restore` before a signal ends the program, from now on. The signals are awaited on a thread of their own,
-/// because commands block the main thread, for example while they read a line. Only the first call has an effect.
+/// Calls `restore` before a signal ends the program, from now on. Only the first call has an effect.
 pub fn restore_before_end(restore: fn()) -> io::Result<()> {
-    if IS_RESTORING.swap(true, Ordering::AcqRel) {
+    RESTORE.get_or_init(|| restore);
+    start_thread()
+}
+
+/// Lets signals end the first process of a container, to which the system delivers only those that it catches.
+pub fn catch_if_init() -> io::Result<()> {
+    if std::process::id() == 1 { start_thread() } else { Ok(()) }
+}
+
+/// The signals are awaited on a thread of their own, because commands block the main thread, for example while they read a line.
+fn start_thread() -> io::Result<()> {
+    if IS_WAITING.swap(true, Ordering::AcqRel) {
         return Ok(());
     }
     let (ready, is_ready) = sync_channel(1);
     thread::Builder::new().name("signals".into()).spawn(move || {
-        if let Err(error) = end_on_signal(restore, &ready) {
+        if let Err(error) = end_on_signal(&ready) {
             // The caller waits for one result. There is none after it: the program has ended.
             let _ = ready.send(Err(error));
         }
@@ -73,12 +87,12 @@ pub fn restore_before_end(restore: fn()) -> io::Result<()> {
 }
 
 /// Waits for a signal on this thread. Returns only if that is impossible.
-fn end_on_signal(restore: fn(), ready: &SyncSender<io::Result<()>>) -> io::Result<()> {
-    Builder::new_current_thread().enable_io().build()?.block_on(wait_for_end(restore, ready))
+fn end_on_signal(ready: &SyncSender<io::Result<()>>) -> io::Result<()> {
+    Builder::new_current_thread().enable_io().build()?.block_on(wait_for_end(ready))
 }
 
 /// Catches the signals, reports that through `ready`, and ends the program at the first one that no command handles.
-async fn wait_for_end(restore: fn(), ready: &SyncSender<io::Result<()>>) -> io::Result<()> {
+async fn wait_for_end(ready: &SyncSender<io::Result<()>>) -> io::Result<()> {
     let for_commands = [SignalKind::interrupt(), SignalKind::terminate()];
     let mut signals = Vec::new();
     for kind in for_commands.into_iter().chain([SignalKind::hangup(), SignalKind::quit()]) {
@@ -88,7 +102,9 @@ async fn wait_for_end(restore: fn(), ready: &SyncSender<io::Result<()>>) -> io::
     loop {
         let kind = next(&mut signals).await;
         if !(for_commands.contains(&kind) && ARE_CAUGHT.load(Ordering::Acquire)) {
-            restore();
+            if let Some(restore) = RESTORE.get() {
+                restore();
+            }
             exit(EXIT_CODE_BASE + kind.as_raw_value());
         }
     }
