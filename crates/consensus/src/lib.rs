@@ -168,6 +168,8 @@ mod storage;
 #[doc(hidden)]
 pub use self::member::fuzz;
 
+pub use kvorum_policy::membership::tls_switch::TlsMode;
+
 #[allow(deprecated, reason = "programs written for earlier versions use them")]
 pub use self::compat::{
     Admission, ApplyFigures, BackupRules, Bell, Judging, Lane, LeastRate, Start,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kvorum_consensus::RepeatLimit;
 use kvorum_proto::peer::Refusal;
-use kvorum_tls::{Tls, is_tls};
+use kvorum_tls::is_tls;
 use kvorum_types::MemberId;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
@@ -22,6 +22,7 @@ use super::{
 };
 use crate::clock;
 use crate::socket::{Handshake, Handshakes, Listener, Socket};
+use crate::tls::Accepts;
 use crate::traffic::TrafficOf;
 
 /// Pause after a failed accept, for example when the process has run out of file descriptors.
@@ -89,8 +90,8 @@ impl<H: Host> Acceptor<H> {
                 }
             };
             let handshake = self.shared.handshakes.begin();
-            let tls = listener.tls().cloned();
-            tasks.spawn(handle_connection(self.shared.clone(), socket, tls, handshake));
+            let accepts = Accepts::of(&listener);
+            tasks.spawn(handle_connection(self.shared.clone(), socket, accepts, handshake));
             // The handshake that has given way closes its socket before the next one is accepted.
             tokio::task::yield_now().await;
         }
@@ -100,11 +101,11 @@ impl<H: Host> Acceptor<H> {
 async fn handle_connection<H: Host>(
     shared: Arc<Shared<H>>,
     socket: Socket,
-    tls: Option<Arc<Tls>>,
+    accepts: Accepts,
     handshake: Handshake,
 ) {
     let from = socket.remote_address().map_or("unix".to_owned(), |from| from.to_string());
-    let opened = timeout(HANDSHAKE_TIME_MAX, shake_hands(&shared, socket, tls));
+    let opened = timeout(HANDSHAKE_TIME_MAX, shake_hands(&shared, socket, accepts));
     let Some(opened) = handshake.run(opened).await else {
         debug!(from, "peer connection closed: too many handshakes in progress");
         return;
@@ -160,15 +161,12 @@ struct Connection {
 async fn shake_hands<H: Host>(
     shared: &Shared<H>,
     socket: Socket,
-    tls: Option<Arc<Tls>>,
+    accepts: Accepts,
 ) -> Result<Connection, HandshakeError> {
     socket.set_nodelay()?;
     socket.set_liveness(DEAD_TIME_MAX)?;
     let local = shared.transport.local().ok_or(HandshakeError::Closed)?;
-    let socket = match tls {
-        Some(tls) => shared.transport.tls().accept(&tls, socket).await?,
-        None => socket,
-    };
+    let socket = shared.transport.tls().accept(accepts, socket).await?;
     let has_certificate = socket.peer_certificate().is_some();
     let (mut tx, mut rx) = pipe::pipe(socket, shared.transport.pool().clone());
     let admit = |caller: Caller| ConnectionSlot::wait(&shared.connections, caller.member());

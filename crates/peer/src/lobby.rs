@@ -14,7 +14,7 @@ use tracing::debug;
 use crate::handshake::{self, HANDSHAKE_TIME_MAX};
 use crate::join::{self, JoinCredentials};
 use crate::socket::{Listener, Socket};
-use crate::tls::PeerTls;
+use crate::tls::{Accepts, PeerTls};
 use crate::traffic::TrafficOf;
 use crate::{HANDSHAKES_MAX, pipe};
 
@@ -54,10 +54,7 @@ impl LobbyPort<'_> {
 
     async fn serve(&self, listener: &Listener, socket: Socket) -> io::Result<()> {
         socket.set_nodelay()?;
-        let socket = match listener.tls() {
-            Some(tls) => self.tls.accept(tls, socket).await?,
-            None => socket,
-        };
+        let socket = self.tls.accept(Accepts::of(listener), socket).await?;
         let has_certificate = socket.peer_certificate().is_some();
         let (mut tx, mut rx) = pipe::pipe(socket, self.pool.clone());
         if let Some((from, to)) =

@@ -3,11 +3,11 @@
 use std::io;
 use std::sync::Arc;
 
-use kvorum_consensus::RepeatLimit;
+use kvorum_consensus::{RepeatLimit, TlsMode};
 use kvorum_tls::{Refusal, Tls};
 use tracing::{debug, warn};
 
-use crate::socket::Socket;
+use crate::socket::{Listener, Socket};
 use crate::url::ServerUrl;
 use crate::{address, clock};
 
@@ -17,7 +17,27 @@ pub struct PeerTls {
     tls: Option<Arc<Tls>>,
     /// Accepts a certificate from another address than those that it names.
     skips_addresses: bool,
+    /// True if no peer port of this member accepts plain connections.
+    is_required: bool,
     warnings: RepeatLimit,
+}
+
+/// The connections that a peer port accepts.
+pub(super) enum Accepts {
+    Plain,
+    Tls(Arc<Tls>),
+    /// The caller's first byte decides.
+    Both(Arc<Tls>),
+}
+
+impl Accepts {
+    pub(super) fn of(listener: &Listener) -> Accepts {
+        match listener.tls().cloned() {
+            None => Accepts::Plain,
+            Some(tls) if listener.accepts_plain() => Accepts::Both(tls),
+            Some(tls) => Accepts::Tls(tls),
+        }
+    }
 }
 
 impl Default for PeerTls {
@@ -29,7 +49,20 @@ impl Default for PeerTls {
 impl PeerTls {
     /// Connects to other members with `tls`.
     pub fn new(tls: Option<Arc<Tls>>, skips_addresses: bool) -> PeerTls {
-        PeerTls { tls, skips_addresses, warnings: clock::repeat_limit() }
+        PeerTls { tls, skips_addresses, is_required: false, warnings: clock::repeat_limit() }
+    }
+
+    /// Records whether all peer ports of this member refuse plain connections.
+    pub fn with_required(self, is_required: bool) -> PeerTls {
+        PeerTls { is_required, ..self }
+    }
+
+    pub(super) fn mode(&self) -> TlsMode {
+        match self.tls {
+            None => TlsMode::Off,
+            Some(_) if self.is_required => TlsMode::Required,
+            Some(_) => TlsMode::Allowed,
+        }
     }
 
     /// Performs the handshake with the member at `url`. The caller limits the time.
@@ -50,8 +83,17 @@ impl PeerTls {
         })
     }
 
+    /// Adds TLS to the connection of a caller, if its port asks for that. The caller of this function limits the time.
+    pub(super) async fn accept(&self, accepts: Accepts, socket: Socket) -> io::Result<Socket> {
+        match accepts {
+            Accepts::Plain => Ok(socket),
+            Accepts::Both(_) if !socket.begins_with_tls().await? => Ok(socket),
+            Accepts::Tls(tls) | Accepts::Both(tls) => self.accept_tls(&tls, socket).await,
+        }
+    }
+
     /// Performs the handshake with a member that has connected, and checks that its certificate belongs to its address.
-    pub(super) async fn accept(&self, tls: &Tls, socket: Socket) -> io::Result<Socket> {
+    async fn accept_tls(&self, tls: &Tls, socket: Socket) -> io::Result<Socket> {
         let from = socket.remote_address();
         let refused = match socket.accept_tls(tls).await {
             Ok(socket) => {

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use kvorum_consensus::{Channel, OtherRun, Removed, Transport};
+use kvorum_consensus::{Channel, OtherRun, Removed, TlsMode, Transport};
 use kvorum_metrics::Counter;
 use kvorum_pool::BufferPool;
 use kvorum_proto::peer::join_reply::Outcome;
@@ -154,6 +154,10 @@ impl Transport for PeerTransport {
     fn opened(&self, incarnation: Incarnation) {
         // A transport serves one start of one member, so a second call could only repeat the value.
         let _ = self.incarnation.set(incarnation);
+    }
+
+    fn tls_mode(&self) -> TlsMode {
+        self.tls.mode()
     }
 
     async fn connect(

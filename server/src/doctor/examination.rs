@@ -1,6 +1,7 @@
 //! The doctor of a member: takes its samples, compares its data, and examines the cluster when it is asked to.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -36,6 +37,7 @@ pub(crate) struct Doctor {
     samples: Mutex<Samples>,
     busiest: Mutex<Vec<ClientLoad>>,
     comparison: Mutex<SelfCheck>,
+    root_password_differs: AtomicBool,
 }
 
 impl Doctor {
@@ -51,6 +53,7 @@ impl Doctor {
             samples: Mutex::new(Samples::new(started_at)),
             busiest: Mutex::default(),
             comparison: Mutex::default(),
+            root_password_differs: AtomicBool::new(false),
         })
     }
 
@@ -70,6 +73,11 @@ impl Doctor {
         self.samples.lock().add_excess(excess.prefix.clone(), limit, self.sources.clock.now());
     }
 
+    /// Records the result of comparing root's password with `--root-password-file`.
+    pub(crate) fn observe_root_password(&self, differs: bool) {
+        self.root_password_differs.store(differs, Ordering::Relaxed);
+    }
+
     pub(crate) fn report(&self) -> Report {
         self.complete(self.sources.member.report())
     }
@@ -81,6 +89,7 @@ impl Doctor {
         Report {
             uptime_seconds: self.sources.clock.now().saturating_sub(self.started_at).as_secs(),
             differs_at: self.comparison.lock().differs_at.unwrap_or(0),
+            root_password_differs: self.root_password_differs.load(Ordering::Relaxed),
             ..report
         }
     }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use kvorum_consensus::{Autopilot, Identity, Limits, MemberSetup, Settings, Workers, can_rejoin};
+use kvorum_peer::socket::BoundListener;
 use kvorum_peer::{self as peer, CoreMember, PeerTls, PeerTransport};
 
 use super::autopilot::Pilot;
@@ -44,7 +45,8 @@ impl Opening<'_> {
         failure: Option<&kvorum_consensus::StartError>,
     ) -> Result<Opened, StartError> {
         let Opening { spec, dirs, metrics, pool, .. } = *self;
-        let tls = PeerTls::new(self.tls.peers.clone(), spec.config.security.skip_peer_addresses);
+        let tls = PeerTls::new(self.tls.peers.clone(), spec.config.security.skip_peer_addresses)
+            .with_required(self.sockets.peers.iter().all(BoundListener::requires_tls));
         let identity = match autopilot.zip(self.credentials.as_deref()) {
             // A forced member keeps its stored identity, and asks no peer.
             Some((autopilot, credentials)) if !spec.config.bootstrap.force_new_cluster => {

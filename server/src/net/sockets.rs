@@ -41,8 +41,6 @@ pub(crate) struct BoundUrls {
 struct Binding<'a> {
     tls: &'a Option<Arc<Tls>>,
     reuse_port: bool,
-    /// True if one socket can serve `http` and `https`. As in etcd, that of peers cannot.
-    may_serve_both: bool,
 }
 
 impl Sockets {
@@ -53,8 +51,8 @@ impl Sockets {
         tls: &MemberTls,
     ) -> Result<Sockets, ListenError> {
         let reuse_port = config.network.reuse_port;
-        let for_clients = Binding { tls: &tls.clients, reuse_port, may_serve_both: true };
-        let for_peers = Binding { tls: &tls.peers, reuse_port, may_serve_both: false };
+        let for_clients = Binding { tls: &tls.clients, reuse_port };
+        let for_peers = Binding { tls: &tls.peers, reuse_port };
         let clients = bind(&config.network.listen_client_urls, &given.clients, for_clients)?;
         let peers = bind(&config.network.listen_peer_urls, &given.peers, for_peers)?;
         let metrics = bind(&config.network.listen_metrics_urls, &[], for_clients)?;
@@ -94,16 +92,15 @@ fn is_shared(url: &ServerUrl, urls: &[ServerUrl]) -> bool {
 fn bind(
     urls: &[ServerUrl],
     given: &[TcpListener],
-    Binding { tls, reuse_port, may_serve_both }: Binding<'_>,
+    Binding { tls, reuse_port }: Binding<'_>,
 ) -> Result<Vec<BoundListener>, ListenError> {
     let has_certificate = |tls: &Arc<Tls>| tls.settings().certificate.is_some();
     let mut bound = Vec::new();
-    let serves_both = |url: &ServerUrl| may_serve_both && is_shared(url, urls);
-    for url in urls.iter().filter(|url| url.is_tls() || !serves_both(url)) {
+    for url in urls.iter().filter(|url| url.is_tls() || !is_shared(url, urls)) {
         let listener =
             BoundListener::bind(url.address(), reuse_port).map_err(failed(url.as_str()))?;
         let listener = listener.with_tls(tls.clone().filter(|_| url.is_tls()));
-        bound.push(listener.with_plain(serves_both(url)));
+        bound.push(listener.with_plain(is_shared(url, urls)));
     }
     for listener in given {
         let taken = listener.try_clone().and_then(BoundListener::from_std);

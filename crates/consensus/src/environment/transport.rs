@@ -7,6 +7,7 @@ use std::future::Future;
 use std::io;
 
 use bytes::Bytes;
+use kvorum_policy::membership::tls_switch::TlsMode;
 use kvorum_proto::peer;
 use kvorum_types::{Incarnation, MemberId};
 
@@ -91,6 +92,11 @@ pub trait Transport: Send + Sync + 'static {
     /// Called once, before the first `connect`, with the run of this member that handshakes have to name.
     fn opened(&self, incarnation: Incarnation) {
         let _ = incarnation;
+    }
+
+    /// The use of TLS between this member and its peers.
+    fn tls_mode(&self) -> TlsMode {
+        TlsMode::Allowed
     }
 
     /// Connects to `to` at one of `peer_urls`, which may have changed since the last call, and finishes the handshake.

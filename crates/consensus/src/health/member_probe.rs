@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use kvorum_machine::cluster_version::CLUSTER_VERSION_MAX;
+use kvorum_policy::membership::tls_switch::TlsMode;
 use kvorum_proto::peer;
 use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
@@ -137,6 +138,7 @@ impl<E: Environment> Health<E> {
             silent_millis: silence.map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX)),
             level: CLUSTER_VERSION_MAX,
             unix_seconds: self.clocks.own().unwrap_or(0),
+            lacks_tls: self.peers.dialer.tls_mode() == TlsMode::Off,
             ..self.deployments.own_reply()
         }
     }

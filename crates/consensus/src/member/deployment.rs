@@ -18,6 +18,11 @@ impl<E: Environment> Member<E> {
         self.inner.pilot.set_orchestrator(orchestrator);
     }
 
+    /// True if this member accepts peers only with TLS, and its autopilot has not listed it with an `https` URL yet.
+    pub fn awaits_tls(&self) -> bool {
+        self.inner.pilot.awaits_tls()
+    }
+
     /// Waits for this member's removal if its orchestrator will not start it again; it then ends with
     /// [`FatalError::Removed`](crate::FatalError::Removed). To be called before a shutdown, on the runtime the member was
     /// started on.

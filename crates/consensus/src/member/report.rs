@@ -13,6 +13,7 @@ use futures_util::future::{join, join_all};
 use kvorum_machine::quota::{Limits, Resource};
 use kvorum_machine::{self as machine, Alarm, AlarmKind};
 use kvorum_mvcc::{Read, View};
+use kvorum_policy::membership::tls_switch::TlsMode;
 use kvorum_proto::peer::{
     self, ClusterView, MemberView, PrefixLimit, PrefixQuota, Progress, RaftState, Report, VoterSet,
 };
@@ -48,6 +49,8 @@ impl<E: Environment> Member<E> {
             zone: placement.zone,
             node: placement.node,
             scale_error: self.inner.pilot.scale_error(),
+            lacks_tls: self.inner.raft.peers.dialer.tls_mode() == TlsMode::Off,
+            awaits_tls: self.awaits_tls(),
             is_leader: self.status().is_leader,
             committed_index: indexes.committed,
             applied_index: indexes.applied,

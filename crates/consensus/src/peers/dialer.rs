@@ -25,6 +25,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use kvorum_policy::membership::tls_switch::{TlsMode, callable};
 use kvorum_proto::peer;
 use kvorum_proto::peer::greeting::Refusal;
 use kvorum_proto::peer::message::Body;
@@ -103,6 +104,10 @@ impl<T: Transport> Dialer<T> {
             offered: Notify::new(),
             failures: Mutex::default(),
         }
+    }
+
+    pub(crate) fn tls_mode(&self) -> TlsMode {
+        self.transport.tls_mode()
     }
 
     /// Makes all attempts to get a connection fail, until [`Dialer::allow_calls`].
@@ -220,7 +225,7 @@ impl<T: Transport> Dialer<T> {
     }
 
     async fn connect_directly(&self, to: MemberId, channel: Channel) -> io::Result<Pipe<T>> {
-        let urls = self.addresses.with_listed_of(to);
+        let urls = callable(self.tls_mode(), self.addresses.with_listed_of(to));
         let connected = self.transport.connect(to, &urls, channel).await;
         let pipe = connected.inspect_err(|error| self.greeter.note_handshake_error(to, error))?;
         self.offers.lock().remove(&to);

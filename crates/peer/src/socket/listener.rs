@@ -70,6 +70,11 @@ impl BoundListener {
         BoundListener { accepts_plain, ..self }
     }
 
+    /// True if it refuses plain connections.
+    pub fn requires_tls(&self) -> bool {
+        self.tls.is_some() && !self.accepts_plain
+    }
+
     /// Wraps a socket that is already listening.
     pub fn from_std(listener: net::TcpListener) -> io::Result<BoundListener> {
         // The socket may have a short queue; calling listen again makes it longer.

@@ -13,7 +13,7 @@ use tokio::net::{TcpSocket, TcpStream, UnixStream, lookup_host};
 
 use crate::url::Address;
 
-/// The first byte of a TLS handshake. No HTTP request begins with it.
+/// The first byte of a TLS handshake. No HTTP request and no peer's handshake begins with it.
 const TLS_HANDSHAKE: u8 = 0x16;
 
 /// A TCP or Unix connection, plain or with TLS.

@@ -15,6 +15,7 @@
 //! | [`maintenance`] | the leader | which learner is promoted, and which dead member is removed |
 //! | [`placement`] | the leader | which spare keeps the voters apart |
 //! | [`scale_down`] | the leader, and a member that stops | when the members beyond a lower number of replicas leave |
+//! | [`tls_switch`] | every member | when its peer URLs may change to `https` |
 //! | [`voter_count`] | every member | how many voters the cluster is to have |
 
 pub mod configuration;
@@ -26,6 +27,7 @@ pub mod newcomer;
 pub mod placement;
 pub mod rules;
 pub mod scale_down;
+pub mod tls_switch;
 pub mod voter_count;
 
 pub use self::member::{Downtime, Member, are_same_urls, is_quorum};

@@ -83,6 +83,15 @@ pub struct Report {
     /// The error of its last attempt to read the replicas of its StatefulSet.
     #[prost(string, optional, tag = "28")]
     pub scale_error: ::core::option::Option<::prost::alloc::string::String>,
+    /// It has no TLS files for peers.
+    #[prost(bool, tag = "29")]
+    pub lacks_tls: bool,
+    /// It accepts peers only with TLS, and its autopilot has not listed it with an `https` URL yet.
+    #[prost(bool, tag = "30")]
+    pub awaits_tls: bool,
+    /// The password in its `--root-password-file` is not root's.
+    #[prost(bool, tag = "31")]
+    pub root_password_differs: bool,
 }
 /// A member's part in Raft.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1119,6 +1128,9 @@ pub struct ProbeReply {
     /// The replying member's pod terminates, and it waits to be removed if its StatefulSet has shrunk.
     #[prost(bool, tag = "29")]
     pub is_stopping: bool,
+    /// The replying member has no TLS files for peers, so it cannot call an `https` URL.
+    #[prost(bool, tag = "30")]
+    pub lacks_tls: bool,
 }
 /// How well a member is suited to lead.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -128,6 +128,13 @@ impl Passwords {
         is_right
     }
 
+    /// Like [`Passwords::verify`], for a password from the member's own settings, which counts as no guess.
+    pub(crate) async fn matches(&self, password: String, hash: &[u8]) -> bool {
+        let hash = String::from_utf8_lossy(hash).into_owned();
+        let checked = self.run(None, move || bcrypt::verify(password, &hash).unwrap_or(false));
+        checked.await.is_some_and(|(is_right, _)| is_right)
+    }
+
     fn digest(&self, parts: &[&[u8]]) -> Digest {
         let mut context = hmac::Context::with_key(&self.key);
         parts.iter().for_each(|part| context.update(part));

@@ -36,6 +36,9 @@ pub struct AuthOptions {
     pub bcrypt_cost: u32,
     /// A file with the password of the user `root`, who is added if missing. With it, authentication is always on.
     pub root_password_file: Option<PathBuf>,
+    /// Gives `root` the password in that file, if this is the auth revision when the member starts. The change raises the revision,
+    /// so it is made once.
+    pub reset_root_password_at: Option<u64>,
     /// The most leases of each user without the role root. `None`: as many as take a quarter of the quota.
     pub leases_per_user_max: Option<u64>,
 }
@@ -47,6 +50,7 @@ impl Default for AuthOptions {
             token_ttl: Duration::from_secs(300),
             bcrypt_cost: BCRYPT_COST,
             root_password_file: None,
+            reset_root_password_at: None,
             leases_per_user_max: None,
         }
     }
@@ -123,10 +127,14 @@ pub(crate) fn auth(settings: &Settings) -> Result<(AuthOptions, Vec<String>), Au
             .push(format!("--bcrypt-cost must be from 4 to 31, not {given}: using {BCRYPT_COST}"));
     }
     let bcrypt_cost = cost.and_then(|cost| u32::try_from(cost).ok()).unwrap_or(BCRYPT_COST);
-    let root_password_file = settings.text("root-password-file").map(PathBuf::from);
-    let leases_per_user_max = settings.number("max-leases-per-user")?.filter(|count| *count > 0);
-    let options =
-        AuthOptions { tokens, token_ttl, bcrypt_cost, root_password_file, leases_per_user_max };
+    let options = AuthOptions {
+        tokens,
+        token_ttl,
+        bcrypt_cost,
+        root_password_file: settings.text("root-password-file").map(PathBuf::from),
+        reset_root_password_at: settings.number("reset-root-password")?,
+        leases_per_user_max: settings.number("max-leases-per-user")?.filter(|count| *count > 0),
+    };
     Ok((options, warnings))
 }
 

@@ -32,7 +32,7 @@ use crate::member::error::StartError;
 use crate::member::etcd_data;
 use crate::member::open_ports::OpenPorts;
 use crate::member::pause::Pause;
-use crate::member::root_user::RootPassword;
+use crate::member::root_user::{PasswordFile, RootUser};
 use crate::member::spec::MemberSpec;
 use crate::member::workers::WorkerThreads;
 use crate::net::certificates::MemberTls;
@@ -57,7 +57,7 @@ impl Running {
         spec.config.check_backup()?;
         let deployment = Deployment::of(&spec.config)?;
         let backups = PendingBackups::of(&spec)?;
-        let root_password = RootPassword::read(&spec.config.auth)?;
+        let password_file = PasswordFile::open(&spec.config.auth)?;
         let (metrics, registry) = Metrics::new();
         metrics.features.show(&spec.config.maintenance.corruption_checks);
         let dirs = Dirs::of(&spec.config);
@@ -104,8 +104,11 @@ impl Running {
         let mut running = starting.await?;
         deployment.apply(&running.member, &mut running.tasks);
         let started = running.serve(&components, spec.services, registry, sockets.urls);
-        if let Some(password) = root_password {
-            running.tasks.spawn(password.keep_enabled(components.member, components.authenticator));
+        if let Some(file) = password_file {
+            let Components { config, member, authenticator, telemetry, .. } = components;
+            let reset_at = config.auth.reset_root_password_at;
+            let root = RootUser { file, reset_at, member, authenticator, doctor: telemetry.doctor };
+            running.tasks.spawn(root.run());
         }
         Ok((running, started))
     }

@@ -1,83 +1,65 @@
-//! `--root-password-file`: adds the user `root`, and keeps authentication on.
-//!
-//! Every member with the flag takes the same steps, and each step may be repeated. Clients are refused until they are done.
+//! The file with root's password. It may change while the member runs, as a mounted Secret does.
 
-use std::io;
-use std::sync::Arc;
-use std::time::Duration;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
 
-use kvorum_auth::ROOT;
-use kvorum_consensus::ProposeError;
-use kvorum_peer::{CoreMember, clock};
-use kvorum_proto::entry::auth_change::Change;
-use kvorum_proto::entry::{AuthAddUser, AuthChange, AuthEnable, AuthUserRole, CommandKind};
-use prost::Message;
-use tokio::time::sleep;
-use tracing::{info, warn};
+use tokio::task::spawn_blocking;
+use tracing::warn;
 
-use super::error::{StartError, unusable};
-use crate::api::auth::{Authenticator, PASSWORD_BYTES_MAX};
-use crate::config::AuthOptions;
+use crate::api::auth::PASSWORD_BYTES_MAX;
+use crate::config::{AuthOptions, ConfigError};
+use crate::member::error::{StartError, unusable};
 
-/// The interval at which the auth state is polled. A member without the flag can switch authentication off at any time.
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The file, and the last password that it had.
+pub(in crate::member) struct PasswordFile {
+    /// `None` for a pipe, which can be read only once.
+    path: Option<PathBuf>,
+    password: String,
+    /// True if the last read has failed.
+    is_unreadable: bool,
+}
 
-/// The password with which `root` is added.
-pub(super) struct RootPassword(String);
-
-impl RootPassword {
+impl PasswordFile {
     /// Reads the file, if the flag is set.
-    pub(super) fn read(options: &AuthOptions) -> Result<Option<RootPassword>, StartError> {
-        let Some(path) = &options.root_password_file else { return Ok(None) };
-        let password = std::fs::read_to_string(path).and_then(|text| password_in(&text));
-        let password = password.map_err(unusable(path))?;
-        Ok(Some(RootPassword(password)))
-    }
-
-    /// Runs until the member stops.
-    pub(super) async fn keep_enabled(self, member: CoreMember, authenticator: Arc<Authenticator>) {
-        let warnings = clock::repeat_limit();
-        // A lagging member may not have applied the enabling yet, so this is checked again after a read barrier.
-        let is_off = || !member.reader().auth().is_enabled();
-        loop {
-            if is_off() && member.read_barrier().await.is_ok() && is_off() {
-                let failure = self.enable(&member, &authenticator).await.err();
-                let failure = failure.filter(|error| !matches!(error, ProposeError::Stopped));
-                if let Some(error) = failure
-                    && let Some(suppressed) = warnings.pass(&error.to_string())
-                {
-                    warn!(%error, suppressed, "cannot enable authentication yet, so clients are refused; see the error");
+    pub(in crate::member) fn open(
+        options: &AuthOptions,
+    ) -> Result<Option<PasswordFile>, StartError> {
+        let Some(path) = &options.root_password_file else {
+            return match options.reset_root_password_at {
+                Some(_) => {
+                    Err(ConfigError::Usage("--reset-root-password needs --root-password-file")
+                        .into())
                 }
-            }
-            sleep(POLL_INTERVAL).await;
-        }
+                None => Ok(None),
+            };
+        };
+        let password = read(path).map_err(unusable(path))?;
+        let path = path.is_file().then(|| path.clone());
+        Ok(Some(PasswordFile { path, password, is_unreadable: false }))
     }
 
-    async fn enable(
-        &self,
-        member: &CoreMember,
-        authenticator: &Authenticator,
-    ) -> Result<(), ProposeError> {
-        let propose = |change| {
-            let request = AuthChange { change: Some(change) }.encode_to_vec();
-            member.propose(CommandKind::Auth, request.into())
-        };
-        let has_root = || member.reader().auth().state().user(ROOT).is_some();
-        if !has_root() {
-            let hash = authenticator.passwords.hash(None, self.0.clone()).await;
-            let password_hash = Some(hash.expect("the length was checked").into());
-            let added =
-                propose(Change::AddUser(AuthAddUser { name: ROOT.into(), password_hash })).await;
-            // Another member may have been first.
-            if !has_root() {
-                added?;
+    pub(super) fn password(&self) -> &str {
+        &self.password
+    }
+
+    /// Reads the file again. After an error the last password stays.
+    pub(super) async fn reload(&mut self) {
+        let Some(path) = &self.path else { return };
+        let reading = path.clone();
+        let Ok(result) = spawn_blocking(move || read(&reading)).await else { return };
+        let was_unreadable = std::mem::replace(&mut self.is_unreadable, result.is_err());
+        match result {
+            Ok(password) => self.password = password,
+            Err(_) if was_unreadable => {}
+            Err(error) => {
+                warn!(path = %path.display(), %error, "cannot read --root-password-file; correct it before the next start");
             }
         }
-        propose(Change::GrantRole(AuthUserRole { user: ROOT.into(), role: ROOT.into() })).await?;
-        propose(Change::Enable(AuthEnable {})).await?;
-        info!("enabled authentication, because of --root-password-file");
-        Ok(())
     }
+}
+
+fn read(path: &Path) -> io::Result<String> {
+    password_in(&fs::read_to_string(path)?)
 }
 
 /// The password in a file, without a byte order mark or trailing line breaks.

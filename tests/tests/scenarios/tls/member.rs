@@ -40,6 +40,19 @@ impl Place {
     }
 }
 
+pub fn places() -> Vec<Place> {
+    ["m1", "m2", "m3"].map(Place::new).into()
+}
+
+pub fn initial_cluster(places: &[Place], scheme: &str) -> String {
+    let members = places.iter().map(|place| format!("{}={}", place.name, place.peer_url(scheme)));
+    format!("--initial-cluster {} ", members.collect::<Vec<_>>().join(","))
+}
+
+pub fn endpoints(places: &[Place], scheme: &str) -> Vec<String> {
+    places.iter().map(|place| place.client_url(scheme)).collect()
+}
+
 /// The flags that secure the client port with the files of a test.
 pub fn client_flags(files: &Files) -> String {
     format!(

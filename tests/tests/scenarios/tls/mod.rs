@@ -4,5 +4,7 @@ mod cluster;
 pub(crate) mod files;
 mod flags;
 mod handshakes;
+mod load;
 pub(crate) mod member;
 mod refusals;
+mod switch;

@@ -14,6 +14,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use kvorum_policy::membership::tls_switch::address_of;
 use kvorum_proto::peer::join_reply::Outcome;
 use kvorum_proto::peer::{FormerIdentity, JoinDeferral, Newcomer};
 use kvorum_types::MemberId;
@@ -129,8 +130,10 @@ impl<E: Environment> Pilot<E> {
 /// The URLs that get an announcement. At those in `answering` is a member that is in touch.
 fn targets(known: &UrlList, autopilot: &Autopilot, answering: &[String]) -> BTreeSet<String> {
     let listed = autopilot.listed.values().flatten().filter(|_| !known.is_forced);
-    let is_unresponsive =
-        |url: &&String| !autopilot.peer_urls.contains(url) && !answering.contains(url);
+    // The settings may still list a member with the scheme that it had before TLS was switched on or off.
+    let taken: Vec<&str> =
+        autopilot.peer_urls.iter().chain(answering).map(|url| address_of(url)).collect();
+    let is_unresponsive = |url: &&String| !taken.contains(&address_of(url));
     known.urls.iter().chain(listed).filter(is_unresponsive).cloned().collect()
 }
 
@@ -160,6 +163,7 @@ mod tests {
             ("", false, "", "listed"),
             ("own former peer", false, "peer", "former listed"),
             ("own peer", false, "listed", "peer"),
+            ("http://own http://peer", false, "https://peer", "listed"),
             ("own", true, "", ""),
             ("own joined-since", true, "", "joined-since"),
         ] {

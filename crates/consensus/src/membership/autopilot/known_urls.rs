@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use kvorum_disk::{Disk, write_atomically};
+use kvorum_policy::membership::tls_switch::address_of;
 use parking_lot::Mutex;
 
 use crate::environment::small_file;
@@ -35,8 +36,15 @@ impl UrlList {
     /// Adds the URLs of the present members, and drops those of former members beyond the limit.
     fn update(&mut self, present: &[String]) {
         for url in present {
-            if !self.urls.contains(url) {
-                self.urls.push(url.clone());
+            if self.urls.contains(url) {
+                continue;
+            }
+            // A member that has switched TLS on or off has not left its address.
+            let is_superseded =
+                |old: &&mut String| address_of(old) == address_of(url) && !present.contains(old);
+            match self.urls.iter_mut().find(is_superseded) {
+                Some(old) => old.clone_from(url),
+                None => self.urls.push(url.clone()),
             }
         }
         let former = self.urls.iter().filter(|url| !present.contains(url));
@@ -121,6 +129,13 @@ mod tests {
         let mut list = UrlList::default();
         (0..100).for_each(|first| list.update(&urls(first..first + 3)));
         assert_eq!(list.urls, urls((0..8).chain(91..102)));
+    }
+
+    #[test]
+    fn a_url_with_another_scheme_takes_the_place_of_the_old_one() {
+        let mut list = UrlList { urls: urls(1..4), is_forced: false };
+        list.update(&["https://m2".to_owned(), "http://m3".to_owned()]);
+        assert_eq!(list.urls, ["http://m1", "https://m2", "http://m3"]);
     }
 
     #[test]

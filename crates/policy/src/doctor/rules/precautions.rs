@@ -1,12 +1,14 @@
-//! Findings about certificates, open ports, and clients.
+//! Findings about certificates, passwords, open ports, and clients.
 
 use kvorum_proto::admin::Severity::Warning;
 use kvorum_proto::peer::Report;
 
+use super::replication::names;
 use crate::doctor::facts::Facts;
 use crate::doctor::finding::{Findings, critical_if};
 use crate::doctor::member::Member;
 use crate::doctor::words::counted;
+use crate::membership::tls_switch::needs_tls;
 
 /// Days left at which a certificate is a warning, and critical.
 const WARNING_DAYS: i64 = 30;
@@ -16,6 +18,40 @@ pub(crate) fn check(facts: &Facts, findings: &mut Findings) {
     for (member, report) in facts.reports() {
         check_member(facts, member, report, findings);
     }
+    check_tls_switch(facts, findings);
+    check_root_password(facts, findings);
+}
+
+fn check_tls_switch(facts: &Facts, findings: &mut Findings) {
+    let (plain, others): (Vec<_>, Vec<_>) =
+        facts.members.iter().partition(|member| member.report().is_some_and(|it| it.lacks_tls));
+    let is_tls_only = |member: &&Member| {
+        needs_tls(&member.listed.peer_urls) || member.report().is_some_and(|it| it.awaits_tls)
+    };
+    let tls_only: Vec<_> = others.into_iter().filter(is_tls_only).collect();
+    if plain.is_empty() || tls_only.is_empty() {
+        return;
+    }
+    let evidence = format!(
+        "{} must be called with TLS, and {} cannot do that",
+        names(tls_only.into_iter()),
+        names(plain.into_iter())
+    );
+    let remedy = "give all members TLS files, and let them listen on both http and https: see From http to https in \
+                  docs/operate/tls.md. In Helm that is tls.mode=allow";
+    findings.add(Warning, "tls-switch-stalled", None, evidence, remedy);
+}
+
+fn check_root_password(facts: &Facts, findings: &mut Findings) {
+    let differing = || facts.reports().filter(|(_, report)| report.root_password_differs);
+    if differing().next().is_none() {
+        return;
+    }
+    let members = names(differing().map(|(member, _)| member));
+    let evidence = format!("root's password is not that in --root-password-file of {members}");
+    let remedy = "kvorumctl user passwd root, or correct the file. If the password is lost, see A lost root password in \
+                  docs/operate/users.md";
+    findings.add(Warning, "root-password-differs", None, evidence, remedy);
 }
 
 fn check_member(facts: &Facts, member: &Member, report: &Report, findings: &mut Findings) {
@@ -32,7 +68,8 @@ fn check_member(facts: &Facts, member: &Member, report: &Report, findings: &mut 
     }
     if !report.plain_urls.is_empty() {
         let evidence = format!("listens without TLS on {}", report.plain_urls.join(", "));
-        let remedy = "use https URLs, with --cert-file and --key-file, and --peer-cert-file and --peer-key-file";
+        let remedy = "use https URLs, with --cert-file and --key-file, and --peer-cert-file and --peer-key-file. A running \
+                      cluster needs rolling steps: see From http to https in docs/operate/tls.md";
         findings.add(Warning, "no-tls", Some(member), evidence, remedy);
     }
     if !facts.view.has_users && !report.open_client_urls.is_empty() {

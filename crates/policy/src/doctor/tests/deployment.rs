@@ -1,4 +1,4 @@
-//! Voters that share a failure domain.
+//! Voters that share a failure domain, and members that disagree about TLS.
 
 use super::sample::{healthy, of, raft, report};
 
@@ -30,5 +30,27 @@ fn a_zone_is_reported_if_the_other_voters_are_no_quorum() {
     ];
     for (zones, voter_count, finding_count) in cases {
         assert_eq!(shared(zones, voter_count).len(), finding_count, "{zones}");
+    }
+}
+
+/// The evidence for members that are plain, listed with TLS, waiting for that, or able to use both.
+fn stalled(states: &str) -> Vec<String> {
+    let mut view = healthy(states.len() as u64);
+    for (member, state) in states.chars().enumerate() {
+        let scheme = if state == 't' { "https" } else { "http" };
+        view.members[member].peer_urls = vec![format!("{scheme}://m{member}:2380")];
+        report(&mut view, member).lacks_tls = state == 'p';
+        report(&mut view, member).awaits_tls = state == 'w';
+    }
+    let findings = of(&view).findings.into_iter();
+    findings.filter(|it| it.kind == "tls-switch-stalled").map(|it| it.evidence).collect()
+}
+
+#[test]
+fn a_switch_to_tls_is_reported_only_if_a_step_was_skipped() {
+    assert_eq!(stalled("ppw"), ["m2 must be called with TLS, and m0, m1 cannot do that"]);
+    assert_eq!(stalled("ttp"), ["m0, m1 must be called with TLS, and m2 cannot do that"]);
+    for states in ["ppp", "ppb", "bbt", "bbw", "ttt"] {
+        assert_eq!(stalled(states), [""; 0], "{states}");
     }
 }

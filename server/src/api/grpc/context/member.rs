@@ -43,6 +43,10 @@ impl GuardedMember {
         self.0.doubt()
     }
 
+    pub(crate) fn awaits_tls(&self) -> bool {
+        self.0.awaits_tls()
+    }
+
     pub(crate) fn voters(&self) -> Vec<BTreeSet<MemberId>> {
         self.0.voters()
     }

@@ -1,0 +1,114 @@
+//! Lets a running cluster switch TLS between its members on or off.
+//!
+//! Members call each other at their listed URLs, so a URL may say `https` only once all have TLS files, and a port may refuse plain
+//! connections only once its URL says `https`:
+//!
+//! | step | mode | the peer port accepts | the member advertises |
+//! |---|---|---|---|
+//! | 0 | [`TlsMode::Off`] | plain | `http` |
+//! | 1 | [`TlsMode::Allowed`] | both | `http` |
+//! | 2 | [`TlsMode::Allowed`] | both | `https` |
+//! | 3 | [`TlsMode::Required`] | TLS | `https` |
+//!
+//! The autopilot lists the URLs that a member advertises, but waits while a peer could not call them. A member that has skipped
+//! from step 0 to step 3 is not ready meanwhile, which halts a rolling update before the other members lose their clients.
+
+/// The use of TLS between one member and its peers.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum TlsMode {
+    /// It has no TLS files, and cannot call an `https` URL.
+    Off,
+    /// It calls any URL, and accepts plain connections.
+    Allowed,
+    /// It calls any URL, and accepts only connections with TLS.
+    Required,
+}
+
+/// True if only a member with TLS files can call one with these URLs.
+pub fn needs_tls(urls: &[String]) -> bool {
+    !urls.is_empty() && urls.iter().all(|url| is_tls(url))
+}
+
+/// True if listing the `advertised` URLs in place of the `listed` ones would lock out the members without TLS files.
+pub fn switches_on(listed: &[String], advertised: &[String]) -> bool {
+    needs_tls(advertised) && !needs_tls(listed)
+}
+
+/// True if a member with autopilot refuses the plain connections that its listed URLs ask for.
+pub fn awaits_tls(mode: TlsMode, listed: &[String], advertised: &[String]) -> bool {
+    mode == TlsMode::Required && needs_tls(advertised) && !listed.iter().any(|url| is_tls(url))
+}
+
+/// The URLs at which to call a member, of these in their order of preference. A member that requires TLS never falls back from TLS to
+/// a plain connection at the same address, which an outdated `--initial-cluster` would make it do.
+pub fn callable(mode: TlsMode, urls: Vec<String>) -> Vec<String> {
+    let mut callable: Vec<String> = Vec::new();
+    for url in urls {
+        let is_tls_twin = |other: &String| is_tls(other) && address_of(other) == address_of(&url);
+        if mode != TlsMode::Required || !callable.iter().any(is_tls_twin) {
+            callable.push(url);
+        }
+    }
+    callable
+}
+
+/// A URL without its scheme. It stays the same when TLS is switched on.
+pub fn address_of(url: &str) -> &str {
+    url.split_once("://").map_or(url, |(_, address)| address)
+}
+
+fn is_tls(url: &str) -> bool {
+    url.split_once(':').is_some_and(|(scheme, _)| {
+        ["https", "unixs"].iter().any(|tls| scheme.eq_ignore_ascii_case(tls))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn urls(text: &str) -> Vec<String> {
+        text.split_whitespace().map(str::to_owned).collect()
+    }
+
+    #[test]
+    fn only_the_loss_of_the_last_plain_url_locks_members_out() {
+        for (listed, advertised, locks_out) in [
+            ("http://a:1", "https://a:1", true),
+            ("http://a:1 https://a:2", "https://a:2", true),
+            ("unix://a", "unixs://a", true),
+            ("http://a:1", "http://a:1 https://a:2", false),
+            ("https://a:1", "https://b:1", false),
+            ("https://a:1", "http://a:1", false),
+        ] {
+            assert_eq!(switches_on(&urls(listed), &urls(advertised)), locks_out, "{listed}");
+        }
+    }
+
+    #[test]
+    fn a_member_waits_only_if_it_refuses_all_its_listed_urls() {
+        for (mode, listed, advertised, waits) in [
+            (TlsMode::Required, "http://a:1", "https://a:1", true),
+            (TlsMode::Allowed, "http://a:1", "https://a:1", false),
+            (TlsMode::Required, "https://a:1", "https://b:1", false),
+            (TlsMode::Required, "http://a:1 https://a:2", "https://a:2", false),
+            // A proxy adds TLS in front of it.
+            (TlsMode::Required, "http://a:1", "http://a:1", false),
+        ] {
+            let found = awaits_tls(mode, &urls(listed), &urls(advertised));
+            assert_eq!(found, waits, "{mode:?} {listed} {advertised}");
+        }
+    }
+
+    #[test]
+    fn a_member_that_requires_tls_does_not_fall_back_to_plain_at_the_same_address() {
+        for (mode, known, called) in [
+            (TlsMode::Required, "https://a:1 http://a:1", "https://a:1"),
+            (TlsMode::Required, "http://a:1 https://a:1", "http://a:1 https://a:1"),
+            (TlsMode::Required, "https://a:1 http://b:1", "https://a:1 http://b:1"),
+            (TlsMode::Off, "https://a:1 http://a:1", "https://a:1 http://a:1"),
+        ] {
+            assert_eq!(callable(mode, urls(known)), urls(called), "{mode:?} {known}");
+        }
+    }
+}
