@@ -64,19 +64,55 @@
 {{- if or (ne (get $volumes "size") (get $requested "size")) (ne (get $volumes "storageClass") (get $requested "storageClass")) -}}
   {{- fail "a StatefulSet's volumes cannot be changed: enlarge the claims, run `kubectl delete statefulset --cascade=orphan`, and upgrade again" -}}
 {{- end -}}
+{{- /* An earlier update may not have reached all pods. One that is not ready must not prevent the upgrade that mends it. */ -}}
+{{- $pods := list -}}
+{{- range $ordinal := until (int .spec.replicas) -}}
+  {{- $pod := lookup "v1" "Pod" $.Release.Namespace (printf "%s-%d" (include "kvorum.name" $) $ordinal) -}}
+  {{- range dig "status" "conditions" list $pod -}}
+    {{- if and (eq .type "Ready") (eq .status "True") }}{{ $pods = append $pods $pod }}{{ end -}}
+  {{- end -}}
+{{- end -}}
+{{- $replicas := int .spec.replicas -}}
+{{- range $pod := $pods | default (list .spec.template) -}}
+  {{- range $pod.spec.containers -}}
+    {{- if eq .name "kvorum" -}}
+      {{- $voter := dict "root" $ "replicas" $replicas "container" . "account" ($pod.spec.serviceAccountName | default "default") -}}
+      {{- include "kvorum.checkTlsStep" $voter -}}
+      {{- include "kvorum.checkShrink" $voter -}}
+    {{- end -}}
+  {{- end -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* This check and the next take `root`, the installed `replicas`, and the `container` and `account` of an installed voter. */}}
+{{- define "kvorum.checkTlsStep" -}}
 {{- $steps := dict "disabled" 0 "allow" 1 "prefer" 2 "require" 3 -}}
-{{- /* 0.3.0 recorded only the scheme. */ -}}
-{{- $from := get $before "kvorum/tls-mode" | default (ternary "require" "disabled" (eq (get $before "kvorum/scheme") "https")) -}}
-{{- $to := include "kvorum.tlsMode" $ -}}
-{{- if and (gt (int .spec.replicas) 1) (not (has (sub (get $steps $to) (get $steps $from) | int) (list -1 0 1))) -}}
-  {{- fail (printf "TLS cannot go from %s to %s at once: the steps are tls.enabled=false, then tls.mode=allow, prefer and require" $from $to) -}}
+{{- /* The chart's own flags come before extraArgs. */ -}}
+{{- $flags := join " " .container.args -}}
+{{- $listened := regexFind "--listen-peer-urls=\\S*" $flags -}}
+{{- $advertisesTls := regexFind "--initial-advertise-peer-urls=\\S*" $flags | contains "https:" -}}
+{{- $from := ternary "prefer" "allow" $advertisesTls -}}
+{{- if not (contains "," $listened) }}{{ $from = ternary "require" "disabled" $advertisesTls }}{{ end -}}
+{{- $to := include "kvorum.tlsMode" .root -}}
+{{- $hasPeers := or (gt (max .replicas (include "kvorum.replicas" .root)) 1) .root.Values.observers -}}
+{{- if and $hasPeers (not (has (sub (get $steps $to) (get $steps $from) | int) (list -1 0 1))) -}}
+  {{- $remedy := "the steps are tls.enabled=false, then tls.mode=allow, prefer and require, and each must have reached all pods" -}}
+  {{- fail (printf "TLS cannot go from %s to %s at once: %s" $from $to $remedy) -}}
 {{- end -}}
-{{- $container := first .spec.template.spec.containers -}}
-{{- $isOld := regexMatch ":v?0\\.3\\.[0-9]" $container.image -}}
-{{- $canLeave := and (contains "KVORUM_AUTOPILOT_STATEFULSET" (toJson $container.env)) (not $isOld) (include "kvorum.hasRole" $) -}}
-{{- $replicas := include "kvorum.replicas" $ | int -}}
-{{- if and (not $canLeave) (le (mul 2 $replicas) (int .spec.replicas)) -}}
-  {{- fail (printf "%d of %d voters are no quorum, and these pods do not leave by themselves: first upgrade chart and image, with rbac.create=true" $replicas (int .spec.replicas)) -}}
 {{- end -}}
+
+{{- define "kvorum.checkShrink" -}}
+{{- $replicas := include "kvorum.replicas" .root | int -}}
+{{- $hadRole := contains "KVORUM_AUTOPILOT_STATEFULSET" (toJson .container.env) -}}
+{{- $hasRole := include "kvorum.hasRole" .root -}}
+{{- $isOld := regexMatch ":v?0\\.3\\.[0-9]" .container.image -}}
+{{- /* The Role goes to another account at once, while the pods that stop still have the former one. */ -}}
+{{- $canLeave := and $hadRole $hasRole (not $isOld) (eq .account (include "kvorum.serviceAccountName" .root)) -}}
+{{- /* The others can wait for the removal if they are a quorum, and no change of the Role restarts them. */ -}}
+{{- $canWait := and (not $hadRole) (not $hasRole) (gt (mul 2 $replicas) .replicas) -}}
+{{- if and (lt $replicas .replicas) (not $canLeave) (not $canWait) -}}
+  {{- $remedy := "first upgrade chart, image and service account, with rbac.create=true, and let that reach all pods" -}}
+  {{- fail (printf "a shrink from %d to %d voters may end the quorum, as these pods do not leave by themselves: %s" .replicas $replicas $remedy) -}}
 {{- end -}}
 {{- end -}}

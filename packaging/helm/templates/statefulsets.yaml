@@ -2,8 +2,8 @@
 {{- include "kvorum.checkValues" . -}}
 {{- include "kvorum.checkUpgrade" . -}}
 {{- $persistence := include "kvorum.persistence" . -}}
-{{- /* The next upgrade is checked against these. */ -}}
-{{- $annotations := dict "kvorum/persistence" $persistence "kvorum/tls-mode" (include "kvorum.tlsMode" .) -}}
+{{- /* The next upgrade is checked against this. */ -}}
+{{- $annotations := dict "kvorum/persistence" $persistence -}}
 {{- range $component, $suffix := include "kvorum.components" . | fromYaml }}
 {{- $name := print (include "kvorum.name" $) $suffix }}
 {{- $scope := dict "root" $ "component" $component }}
