@@ -26,6 +26,20 @@ class Values(Case):
         one = Manifest(MINIMAL, "replicas=1").voters
         self.assertEqual({**one, "replicas": 7}, Manifest(MINIMAL, "replicas=7").voters)
 
+    def test_another_secret_for_joining_restarts_the_pods(self) -> None:
+        other = Manifest(MINIMAL, "autopilot.secret=fedcba9876543210").voters["template"]
+        self.assertNotEqual(Manifest(MINIMAL).voters["template"], other)
+        self.assertNotIn("fedcba", str(other))
+
+    def test_a_zone_in_the_values_replaces_that_of_the_pod(self) -> None:
+        def zones(setting: str) -> list[str | None]:
+            return [it.get("value") for it in Manifest(MINIMAL, setting).container["env"] if it["name"] == "KVORUM_ZONE"]
+
+        self.assertEqual(zones("extraEnv[0].name=KVORUM_ZONE,extraEnv[0].value=a"), ["a"])
+        self.assertEqual(zones("extraArgs={--zone=a}"), [])
+        self.assertEqual(zones("extraArgs={--zone,a}"), [])
+        self.assertEqual(zones("extraArgs={--zone-from-node}"), [None])
+
     def test_voters_share_no_node_unless_it_is_allowed(self) -> None:
         manifest = Manifest(MINIMAL, "observers=1")
         labels = manifest.voters["template"]["metadata"]["labels"]

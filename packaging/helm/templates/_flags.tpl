@@ -69,15 +69,19 @@
 {{/* The variables of `component`. Flags that 0.3.0 lacks are given here, because its image would refuse them as arguments. */}}
 {{- define "kvorum.env" -}}
 {{- $values := .root.Values -}}
+{{- $extra := concat ($values.extraEnvVars | default list) ($values.extraEnv | default list) -}}
 - name: POD_NAME
   valueFrom: {fieldRef: {fieldPath: metadata.name}}
 - name: INITIAL_CLUSTER
   valueFrom: {configMapKeyRef: {name: {{ include "kvorum.name" .root }}-members, key: initial-cluster}}
 - name: KVORUM_NODE
   valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
+{{- /* A member with two zones does not start, and a server-side apply refuses two variables of one name. */}}
+{{- if not (list $values.extraArgs $extra | toJson | regexMatch `"(--?zone[="]|KVORUM_ZONE")`) }}
 # Empty unless Kubernetes copies this label from the node.
 - name: KVORUM_ZONE
   valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+{{- end }}
 {{- if include "kvorum.hasToken" . }}
 - {name: KVORUM_AUTOPILOT_STATEFULSET, value: "true"}
 {{- if $values.zoneFromNode }}
@@ -93,7 +97,7 @@
 - {name: ETCDCTL_CERT, value: /etc/kvorum/tls/tls.crt}
 - {name: ETCDCTL_KEY, value: /etc/kvorum/tls/tls.key}
 {{- end }}
-{{- range concat ($values.extraEnvVars | default list) ($values.extraEnv | default list) }}
+{{- range $extra }}
 - {{ toJson . }}
 {{- end }}
 {{- end -}}

@@ -5,10 +5,15 @@ of size restarts no member.
 {{- define "kvorum.pod" -}}
 {{- $values := .root.Values -}}
 {{- $labels := merge (include "kvorum.componentSelector" . | fromYaml) (include "kvorum.apartLabels" . | fromYaml) -}}
+{{- $annotations := dict -}}
+{{- /* A member reads the secret only when it starts, and admits no newcomer that has another. */ -}}
+{{- with $values.autopilot.secret -}}
+  {{- $_ := set $annotations "kvorum/autopilot-secret-hash" (sha256sum . | trunc 8) -}}
+{{- end -}}
 metadata:
   labels:
     {{- merge $labels ($values.podLabels | default dict) ($values.commonLabels | default dict) | toYaml | nindent 4 }}
-  {{- with merge dict ($values.podAnnotations | default dict) ($values.commonAnnotations | default dict) }}
+  {{- with merge $annotations ($values.podAnnotations | default dict) ($values.commonAnnotations | default dict) }}
   annotations: {{ toJson . }}
   {{- end }}
 spec:
