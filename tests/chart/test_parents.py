@@ -77,6 +77,24 @@ class Parents(Case):
             context = self.render("APISIX", *settings).pod["securityContext"]
             self.assertEqual(set(context), {"runAsNonRoot", "fsGroupChangePolicy", "seccompProfile"})
 
+    def test_a_pod_without_a_security_context_has_a_user_outside_of_openshift(self) -> None:
+        # The image names no user, and the kubelet starts no root beside runAsNonRoot.
+        disabled = "etcd.podSecurityContext.enabled=false"
+        context = self.render("APISIX", disabled).pod["securityContext"]
+        self.assertEqual((context.get("runAsUser"), context.get("fsGroup")), (65534, None))
+        context = self.render("APISIX", disabled, "--api-versions=security.openshift.io/v1").pod["securityContext"]
+        self.assertEqual(set(context), {"runAsNonRoot", "fsGroupChangePolicy", "seccompProfile"})
+
+    def test_a_variable_that_contradicts_a_flag_is_refused(self) -> None:
+        def variable(name: str, value: str) -> str:
+            return f"--set-json=extraEnvVars={json.dumps([{'name': name, 'value': value}])}"
+
+        self.assert_refused("ETCD_LISTEN_METRICS_URLS", MINIMAL, variable("ETCD_LISTEN_METRICS_URLS", "http://0.0.0.0:9090"))
+        self.assert_refused("--log-level=info", MINIMAL, "logLevel=info", variable("ETCD_LOG_LEVEL", "debug"))
+        Manifest(MINIMAL, "logLevel=info", variable("ETCD_LOG_LEVEL", "info"))
+        Manifest(MINIMAL, "logLevel=info", "extraArgs={--log-level=debug}", variable("ETCD_LOG_LEVEL", "debug"))
+        Manifest(MINIMAL, variable("ETCD_INITIAL_CLUSTER_STATE", "existing"))
+
     def test_an_incomplete_file_of_values_is_refused(self) -> None:
         for name, setting, reason in [
             ("APISIX", "etcd.image.repository=bitnamilegacy/etcd", "is an image of etcd"),

@@ -14,6 +14,18 @@
   {{- fail "no container runs as root: set volumePermissions.enabled=false, and use volumes that honour fsGroup" -}}
 {{- end -}}
 
+{{- /* The member would not start. Of several flags, the last one counts. */ -}}
+{{- $flags := dict -}}
+{{- range concat (include "kvorum.flags" $ | fromYamlArray) (.extraArgs | default list) -}}
+  {{- $_ := set $flags (regexFind "^--[^=]*" . | trimPrefix "--" | replace "-" "_" | upper | print "ETCD_") . -}}
+{{- end -}}
+{{- range $variable := .extraEnvVars -}}
+  {{- $flag := get $flags (toString $variable.name) -}}
+  {{- if and $variable.value (contains "=" $flag) (not (hasSuffix (print "=" $variable.value) $flag)) -}}
+    {{- fail (printf "%s in extraEnvVars contradicts the flag %s: take the variable out" $variable.name $flag) -}}
+  {{- end -}}
+{{- end -}}
+
 {{- $rbac := .auth.rbac | default dict -}}
 {{- $hasRbac := or $rbac.create $rbac.enabled -}}
 {{- if and (not $hasRbac) (or $rbac.rootPassword $rbac.existingSecret) -}}

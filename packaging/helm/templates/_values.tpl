@@ -90,9 +90,13 @@ restore: {{ quote . }}
 {{- define "kvorum.podSecurityContext" -}}
 {{- $context := .Values.podSecurityContext | default dict -}}
 {{- $adapt := (((.Values.global).compatibility).openshift).adaptSecurityContext | toString -}}
-{{- $isAdapted := or (eq $adapt "force") (and (eq $adapt "auto") (.Capabilities.APIVersions.Has "security.openshift.io/v1")) -}}
-{{- if or .Values.arbitraryIds $isAdapted (not (include "kvorum.notOff" $context.enabled)) -}}
+{{- $isDisabled := not (include "kvorum.notOff" $context.enabled) -}}
+{{- $isOpenShift := .Capabilities.APIVersions.Has "security.openshift.io/v1" -}}
+{{- if or .Values.arbitraryIds (eq $adapt "force") (and $isOpenShift (or (eq $adapt "auto") $isDisabled)) -}}
   {{- $context = omit $context "runAsUser" "runAsGroup" "fsGroup" -}}
+{{- else if $isDisabled -}}
+  {{- /* Unlike Bitnami's image, ours names no user. */ -}}
+  {{- $context = omit $context "fsGroup" -}}
 {{- end -}}
 {{- omit $context "enabled" | toJson -}}
 {{- end -}}
