@@ -6,14 +6,15 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use kvorum_consensus::{
-    Arrival, Autopilot, Decision, Identity, JoinPeers, Lobby, Observation, TokioRuntime,
-    identify_by_autopilot,
+    Arrival, Autopilot, Decision, Identity, JoinPeers, Lobby, Observation, Orchestrator,
+    TokioRuntime, identify_by_autopilot,
 };
 use kvorum_peer::socket::{BoundListener, Listener};
 use kvorum_peer::{JoinCredentials, LobbyPort, PeerTls, ask_to_join};
 use kvorum_proto::peer::{JoinReply, Newcomer};
 use kvorum_types::MemberId;
 
+use super::deployment::StatefulSet;
 use super::dirs::Dirs;
 use super::error::{StartError, unusable};
 use super::opening::Opening;
@@ -52,6 +53,7 @@ pub(super) struct Pilot<'a> {
     pub(super) opening: &'a Opening<'a>,
     pub(super) credentials: &'a JoinCredentials,
     pub(super) tls: &'a PeerTls,
+    pub(super) statefulset: Option<StatefulSet>,
 }
 
 impl Pilot<'_> {
@@ -103,6 +105,10 @@ impl JoinPeers for Pilot<'_> {
     async fn restore(&self, identity: &Identity, needs_backup: bool) -> Result<(), String> {
         let restored = super::backups::restore::run(self.opening, identity, needs_backup).await;
         restored.map_err(|error| error.to_string())
+    }
+
+    fn orchestrator(&self) -> Option<&dyn Orchestrator> {
+        self.statefulset.as_ref().map(|it| it as &dyn Orchestrator)
     }
 
     fn count(&self, decision: Decision) {

@@ -1,4 +1,4 @@
-//! Tells a member its zone, its node and its StatefulSet. Its start never waits for Kubernetes.
+//! Tells a member its zone, its node and its StatefulSet. A start with data never waits for Kubernetes.
 
 use std::io;
 use std::time::Duration;
@@ -27,19 +27,28 @@ pub(super) struct Deployment {
     zone_source: Option<ApiServer>,
 }
 
-struct StatefulSet {
+/// The StatefulSet of this member's pod.
+pub(super) struct StatefulSet {
     name: String,
     api: ApiServer,
+}
+
+impl StatefulSet {
+    /// `None` without `--autopilot-statefulset`.
+    pub(super) fn of(config: &MemberConfig) -> Result<Option<StatefulSet>, ConfigError> {
+        let Some(name) = config.statefulset() else { return Ok(None) };
+        let api = ApiServer::of_pod(&config.role.service_account_dir)?;
+        Ok(Some(StatefulSet { name: name.to_owned(), api }))
+    }
 }
 
 impl Deployment {
     pub(super) fn of(config: &MemberConfig) -> Result<Deployment, ConfigError> {
         let role = &config.role;
         let api = || ApiServer::of_pod(&role.service_account_dir);
-        let statefulset = |name: &str| api().map(|api| StatefulSet { name: name.to_owned(), api });
         Ok(Deployment {
             placement: Placement { zone: role.zone.clone(), node: role.node.clone() },
-            statefulset: config.statefulset().map(statefulset).transpose()?,
+            statefulset: StatefulSet::of(config)?,
             zone_source: (role.reads_zone_from_node && role.zone.is_none())
                 .then(api)
                 .transpose()?,
@@ -61,9 +70,7 @@ impl Orchestrator for StatefulSet {
     fn scale(&self) -> BoxFuture<'_, Result<Scale, ScaleError>> {
         let reading = self.api.replicas(&self.name).map(|replicas| match replicas {
             Ok(replicas) => Ok(Scale { prefix: format!("{}-", self.name), ordinals: 0..replicas }),
-            Err(error) => {
-                Err(ScaleError { message: error.to_string(), is_refusal: error.is_refusal() })
-            }
+            Err(error) => Err(ScaleError { message: error.to_string(), cause: error.cause() }),
         });
         reading.boxed()
     }

@@ -13,6 +13,7 @@ use http_body::Body;
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
+use kvorum_policy::membership::scale_down::Cause;
 use kvorum_tls::{Settings, Tls};
 use serde_json::Value;
 use tokio::net::TcpStream;
@@ -123,10 +124,14 @@ impl ApiServer {
 }
 
 impl ApiError {
-    /// True if the object or the permission to read it does not exist.
-    pub(super) fn is_refusal(&self) -> bool {
-        let refusals = [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN, StatusCode::NOT_FOUND];
-        matches!(self, ApiError::Status { status, .. } if refusals.contains(status))
+    pub(super) fn cause(&self) -> Cause {
+        match self {
+            ApiError::Status { status: StatusCode::NOT_FOUND, .. } => Cause::Deleted,
+            ApiError::Status {
+                status: StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN, ..
+            } => Cause::Denied,
+            ApiError::Status { .. } | ApiError::Io(_) => Cause::Unavailable,
+        }
     }
 }
 

@@ -7,6 +7,7 @@ use kvorum_peer::socket::BoundListener;
 use kvorum_peer::{self as peer, CoreMember, PeerTls, PeerTransport};
 
 use super::autopilot::Pilot;
+use super::deployment::StatefulSet;
 use super::error::StartError;
 use super::identity;
 use super::opening::Opening;
@@ -50,7 +51,9 @@ impl Opening<'_> {
         let identity = match autopilot.zip(self.credentials.as_deref()) {
             // A forced member keeps its stored identity, and asks no peer.
             Some((autopilot, credentials)) if !spec.config.bootstrap.force_new_cluster => {
-                Pilot { opening: self, credentials, tls: &tls }.identify(autopilot, failure).await?
+                let statefulset = StatefulSet::of(&spec.config)?;
+                let pilot = Pilot { opening: self, credentials, tls: &tls, statefulset };
+                pilot.identify(autopilot, failure).await?
             }
             _ => identity::find(self, &tls).await?,
         };

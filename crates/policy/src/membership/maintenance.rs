@@ -19,6 +19,8 @@ pub struct Facts {
     pub voters_min: usize,
     /// True while surplus members wait for their removal. They are no voters that remain.
     pub is_scaling_down: bool,
+    /// True if those members can go only once a spare has got a vote.
+    pub needs_voter: bool,
     /// The time after which an unresponsive member is dead.
     pub remove_after: Duration,
     /// The leader's election timeout.
@@ -64,7 +66,8 @@ impl Facts {
 pub fn decide(facts: &Facts) -> Option<Action> {
     let voter_count = facts.voter_count();
     // Promotion comes first: it restores fault tolerance, and may allow a removal that `voters_min` forbids now.
-    if let Some(spare) = facts.spare.filter(|_| voter_count < facts.voters_wanted) {
+    let is_voter_missing = voter_count < facts.voters_wanted || facts.needs_voter;
+    if let Some(spare) = facts.spare.filter(|_| is_voter_missing) {
         return Some(Action::Promote(spare));
     }
     // A dead voter goes only if a spare inherits its vote, or enough voters remain.
@@ -113,6 +116,7 @@ mod tests {
             voters_wanted,
             voters_min,
             is_scaling_down: false,
+            needs_voter: false,
             remove_after: Duration::from_secs(600),
             election_timeout: Duration::from_secs(1),
         }
@@ -147,5 +151,6 @@ mod tests {
             assert_eq!(decide(&facts(letters, wanted, min)), expected, "{name}");
         }
         assert_eq!(decide(&Facts { is_scaling_down: true, ..facts("VvvVV", 5, 3) }), None);
+        assert_eq!(decide(&Facts { needs_voter: true, ..facts("VSVV", 3, 3) }), promote(1));
     }
 }

@@ -16,6 +16,9 @@ use super::Member;
 /// The time for which a member that stops tries to read the number of replicas.
 const READ_TIME_MAX: Duration = Duration::from_secs(10);
 
+/// The time for which it tries if an orchestrator that has answered before is unavailable. That covers its restart.
+const OUTAGE_TIME_MAX: Duration = Duration::from_secs(60);
+
 /// The time for which a surplus member waits for its removal. The pod's grace period usually ends before.
 pub const LEAVE_TIME_MAX: Duration = Duration::from_secs(600);
 
@@ -50,8 +53,32 @@ impl Scale {
 pub struct ScaleError {
     /// The text for the operator.
     pub message: String,
-    /// True if the orchestrator has refused the request, as it does after an uninstall. False if a retry may succeed.
-    pub is_refusal: bool,
+    /// Its kind.
+    pub cause: Cause,
+}
+
+/// The kind of a [`ScaleError`].
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Cause {
+    /// The set does not exist: it was uninstalled.
+    Deleted,
+    /// The request was refused. That follows an uninstall, but an API server that starts refuses everything for a moment too.
+    Denied,
+    /// No answer, or an error of the orchestrator.
+    Unavailable,
+}
+
+/// A member that has got the signal to stop.
+#[derive(Clone, Copy)]
+pub struct Stopping<'a> {
+    /// Its name.
+    pub name: &'a str,
+    /// The time since the signal.
+    pub waited: Duration,
+    /// Its last step.
+    pub last: StopStep,
+    /// True if it has read the scale since its start.
+    pub has_read_scale: bool,
 }
 
 /// The next step of a member that has got the signal to stop.
@@ -67,22 +94,24 @@ pub enum StopStep {
     Abort,
 }
 
-/// The step after a reading of the scale, `waited` after the signal. `last` is the step before.
-pub fn next_stop_step(
-    name: &str,
-    scale: &Result<Scale, ScaleError>,
-    last: StopStep,
-    waited: Duration,
-) -> StopStep {
-    match scale {
+/// The step after a reading of the scale.
+pub fn next_stop_step(member: Stopping<'_>, scale: &Result<Scale, ScaleError>) -> StopStep {
+    let Stopping { name, waited, last, has_read_scale } = member;
+    match scale.as_ref().map_err(|error| error.cause) {
         Ok(scale) if !scale.is_surplus(name) => StopStep::Stop,
         _ if waited >= LEAVE_TIME_MAX => StopStep::Abort,
         Ok(_) => StopStep::AwaitRemoval,
-        Err(error) if error.is_refusal => StopStep::Abort,
+        Err(Cause::Deleted) => StopStep::Abort,
         Err(_) if last == StopStep::AwaitRemoval => StopStep::AwaitRemoval,
+        Err(Cause::Unavailable) if has_read_scale && waited < OUTAGE_TIME_MAX => StopStep::Retry,
         Err(_) if waited < READ_TIME_MAX => StopStep::Retry,
         Err(_) => StopStep::Abort,
     }
+}
+
+/// True if empty initial members may bootstrap. A pod that their list does not name was not asked, and may have the data.
+pub fn may_bootstrap(scale: &Scale, listed_count: usize) -> bool {
+    scale.ordinals.len() <= listed_count
 }
 
 /// The members as the leader sees them.
@@ -93,6 +122,8 @@ pub struct Facts {
     pub leader: MemberId,
     /// True if no removed member still counts for the quorum.
     pub is_settled: bool,
+    /// The number of voters up to which learners are promoted.
+    pub voters_wanted: usize,
 }
 
 /// One member, as the leader sees it.
@@ -121,6 +152,8 @@ pub enum Step {
     Done,
     /// No surplus member can be removed now. Nor may a dead one that stays: the cluster will need its vote.
     Wait,
+    /// Like `Wait`, but too few of the members that stay are voters. A spare gets a vote, even beyond the wanted number.
+    AddVoter,
     /// Removes a surplus member.
     Remove(MemberId),
 }
@@ -133,7 +166,8 @@ pub fn decide(facts: &Facts, scale: &Scale) -> Step {
     }
     let voters = || facts.replicas.iter().filter(|it| !it.member.is_learner);
     // Writes must not end up on fewer disks than a quorum of the new size has.
-    let has_enough_disks = voters().filter(|it| !is_surplus(it)).count() > scale.ordinals.len() / 2;
+    let new_size = scale.ordinals.len().min(facts.voters_wanted);
+    let has_enough_disks = voters().filter(|it| !is_surplus(it)).count() > new_size / 2;
     let keeps_quorum = |without: &Replica| {
         let rest = || voters().filter(|it| it.member.id != without.member.id);
         // A surplus member waits for its turn. Any other that stops is gone in a moment.
@@ -147,7 +181,12 @@ pub fn decide(facts: &Facts, scale: &Scale) -> Step {
     let removable =
         facts.replicas.iter().filter(|it| is_surplus(it) && it.is_departing() && can_go(it));
     let first = removable.min_by_key(|it| (it.keeps_up, it.member.id == facts.leader));
-    first.map_or(Step::Wait, |it| Step::Remove(it.member.id))
+    let needs_voter = !has_enough_disks && voters().any(|it| is_surplus(it) && it.is_departing());
+    match first {
+        Some(replica) => Step::Remove(replica.member.id),
+        None if needs_voter => Step::AddVoter,
+        None => Step::Wait,
+    }
 }
 
 #[cfg(test)]
@@ -178,6 +217,7 @@ mod tests {
             replicas: (0..).zip(letters.chars()).map(replica).collect(),
             leader: MemberId(letters.find('X').unwrap_or(0) as u64),
             is_settled: true,
+            voters_wanted: 7,
         }
     }
 
@@ -195,10 +235,11 @@ mod tests {
             ("also without a name", "VVVn", 3, remove(3)),
             ("the one that stays restarts", "SSS", 1, Step::Wait),
             ("it is behind", "bXS", 1, Step::Wait),
-            ("it has no vote yet", "LXSS", 1, Step::Wait),
+            ("it has no vote yet", "LXSS", 1, Step::AddVoter),
             ("one of three that stay is down", "VVdS", 3, remove(3)),
             ("two are", "VddSS", 3, Step::Wait),
-            ("one disk would be left", "VLLSd", 3, Step::Wait),
+            ("one disk would be left", "VLLSd", 3, Step::AddVoter),
+            ("its voters have no signal yet", "VLLVV", 3, Step::Wait),
             ("no quorum needs a learner", "VLLSl", 3, remove(4)),
         ];
         for (name, letters, replicas, expected) in cases {
@@ -207,6 +248,8 @@ mod tests {
         let unsettled = |letters| decide(&Facts { is_settled: false, ..facts(letters) }, &scale(1));
         assert_eq!(unsettled("VS"), Step::Wait);
         assert_eq!(unsettled("Vd"), remove(1));
+        let with_spares = Facts { voters_wanted: 3, ..facts("VVLLLS") };
+        assert_eq!(decide(&with_spares, &scale(5)), remove(5));
     }
 
     #[test]
@@ -218,22 +261,34 @@ mod tests {
 
     #[test]
     fn a_member_delays_its_stop_only_while_it_may_be_surplus() {
+        use Cause::{Deleted, Denied, Unavailable};
         use StopStep::{Abort, AwaitRemoval, Retry, Stop};
-        let error = |is_refusal| Err(ScaleError { message: "failed".to_owned(), is_refusal });
+        let error = |cause| Err(ScaleError { message: "failed".to_owned(), cause });
+        let stopping = |last, seconds| Stopping {
+            name: "kv-3",
+            waited: Duration::from_secs(seconds),
+            last,
+            has_read_scale: true,
+        };
         let cases = [
             (Ok(scale(5)), Retry, 0, Stop),
             (Ok(scale(0)), Retry, 0, Stop),
             (Ok(scale(3)), Retry, 0, AwaitRemoval),
             (Ok(scale(5)), AwaitRemoval, 20, Stop),
             (Ok(scale(3)), AwaitRemoval, 600, Abort),
-            (error(false), Retry, 9, Retry),
-            (error(false), Retry, 10, Abort),
-            (error(false), AwaitRemoval, 20, AwaitRemoval),
-            (error(true), AwaitRemoval, 0, Abort),
+            (error(Unavailable), Retry, 59, Retry),
+            (error(Unavailable), Retry, 60, Abort),
+            (error(Unavailable), AwaitRemoval, 100, AwaitRemoval),
+            (error(Denied), Retry, 9, Retry),
+            (error(Denied), Retry, 10, Abort),
+            (error(Denied), AwaitRemoval, 20, AwaitRemoval),
+            (error(Deleted), AwaitRemoval, 0, Abort),
         ];
         for (scale, last, seconds, expected) in cases {
-            let step = next_stop_step("kv-3", &scale, last, Duration::from_secs(seconds));
+            let step = next_stop_step(stopping(last, seconds), &scale);
             assert_eq!(step, expected, "{scale:?} after {last:?} and {seconds} s");
         }
+        let without_egress = Stopping { has_read_scale: false, ..stopping(Retry, 10) };
+        assert_eq!(next_stop_step(without_egress, &error(Unavailable)), Abort);
     }
 }

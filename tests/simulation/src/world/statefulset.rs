@@ -12,7 +12,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use kvorum_consensus::{Autopilot, FatalError, Orchestrator};
-use kvorum_policy::membership::scale_down::{Scale, ScaleError};
+use kvorum_policy::membership::scale_down::{Cause, Scale, ScaleError};
 use openraft_rt::AsyncRuntime;
 
 use super::flags::peer_urls;
@@ -26,6 +26,9 @@ const REPLICAS_MAX: u64 = MACHINES_MAX as u64;
 
 /// The interval at which the controller compares the pods with the replicas.
 const SYNC_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The last part of an outage of the API server.
+const API_START_TIME: Duration = Duration::from_secs(2);
 
 /// The time after which a terminating pod is killed.
 const GRACE_PERIOD: Duration = Duration::from_secs(60);
@@ -53,7 +56,10 @@ impl Orchestrator for World {
             let StatefulSet { replicas, api_down_until, .. } = self.state().statefulset;
             self.sleep(Duration::from_millis(self.random(300))).await;
             if self.now() < api_down_until {
-                return Err(ScaleError { message: "it is down".to_owned(), is_refusal: false });
+                // An API server that starts refuses requests until it has loaded the permissions.
+                let is_starting = self.now() + nanos(API_START_TIME) >= api_down_until;
+                let cause = if is_starting { Cause::Denied } else { Cause::Unavailable };
+                return Err(ScaleError { message: "it is down".to_owned(), cause });
             }
             let end = u32::try_from(replicas + 1).expect("a few replicas");
             Ok(Scale { prefix: "m".to_owned(), ordinals: 1..end })

@@ -15,6 +15,8 @@ pub struct ApiServer {
     port: u16,
     tls: Tls,
     replicas: Mutex<usize>,
+    /// The number of requests that are still to be refused.
+    refusals: Mutex<usize>,
 }
 
 impl ApiServer {
@@ -27,7 +29,13 @@ impl ApiServer {
         let tls = Tls::load(Settings { certificate, ..Settings::default() }).unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
-        let server = Arc::new(ApiServer { files, port, tls, replicas: Mutex::default() });
+        let server = Arc::new(ApiServer {
+            files,
+            port,
+            tls,
+            replicas: Mutex::default(),
+            refusals: Mutex::default(),
+        });
         server.set_token("valid");
         let serving = server.clone();
         tokio::spawn(async move {
@@ -51,6 +59,18 @@ impl ApiServer {
         *self.replicas.lock().unwrap() = replicas;
     }
 
+    /// Refuses some requests, as a server does that has just started.
+    pub fn refuse_next(&self, count: usize) {
+        *self.refusals.lock().unwrap() = count;
+    }
+
+    fn takes_refusal(&self) -> bool {
+        let mut refusals = self.refusals.lock().unwrap();
+        let is_due = *refusals > 0;
+        *refusals -= usize::from(is_due);
+        is_due
+    }
+
     /// Replaces the token of the pods. Only `valid` is accepted.
     pub fn set_token(&self, token: &str) {
         self.files.write("token", token);
@@ -61,7 +81,7 @@ impl ApiServer {
         let mut head = String::new();
         while stream.read_line(&mut head).await? > "\r\n".len() {}
         let (status, body) = match head.split(' ').nth(1).unwrap_or_default() {
-            _ if !head.contains("Bearer valid\r\n") => {
+            _ if !head.contains("Bearer valid\r\n") || self.takes_refusal() => {
                 (403, json!({"message": "no role allows this"}))
             }
             "/apis/apps/v1/namespaces/stores/statefulsets/my-kv/scale" => {

@@ -3,18 +3,21 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
-use std::thread;
+use std::{fs, thread};
 
 use kvorum_client::{Client, Config};
 use kvorum_testkit::{Port, Process, eventually};
 
 use super::api_server::ApiServer;
 use super::node::{Node, log_when_ready};
+use crate::tls::member::logged;
 
 struct Pods {
     running: BTreeMap<usize, Process>,
     slots: Vec<Slot>,
     api: Arc<ApiServer>,
+    /// The number of pods in `--initial-cluster`.
+    listed_count: usize,
 }
 
 /// The volume and the addresses of an ordinal.
@@ -33,13 +36,12 @@ impl Pods {
         let slot = |_| Slot { node: Node::new(), client: Port::reserve(), peer: Port::reserve() };
         let api = ApiServer::start().await;
         api.set_replicas(replicas);
-        Pods { running: BTreeMap::new(), slots: (0..5).map(slot).collect(), api }
+        Pods { running: BTreeMap::new(), slots: (0..5).map(slot).collect(), api, listed_count: 3 }
     }
 
-    /// Starts pods, of which the first three are the initial members.
     fn start(&mut self, ordinals: Range<usize>, extra_flags: &str) {
-        let listed =
-            [0, 1, 2].map(|it| format!("my-kv-{it}={}", url(&self.slots[it].peer))).join(",");
+        let entry = |it: usize| format!("my-kv-{it}={}", url(&self.slots[it].peer));
+        let listed = Vec::from_iter((0..self.listed_count).map(entry)).join(",");
         for ordinal in ordinals {
             let Slot { node, client, peer } = &self.slots[ordinal];
             let [client, peer] = [client, peer].map(url);
@@ -92,6 +94,20 @@ impl Pods {
         .await
     }
 
+    /// Waits until these pods are learners, and have caught up.
+    async fn await_spares(&self, ordinals: &[usize]) {
+        eventually("other spares", async || {
+            let members =
+                self.client().member_list(true).await.map_err(|error| error.to_string())?.members;
+            let has = |name| members.iter().any(|it| it.is_learner && it.name == name);
+            match ordinals.iter().map(|it| format!("my-kv-{it}")).all(has) {
+                true => Ok(()),
+                false => Err(format!("{members:?}")),
+            }
+        })
+        .await;
+    }
+
     /// Waits until the doctor's evidence has a text, or lacks it.
     async fn await_evidence(&self, text: &str, is_expected: bool) {
         eventually(text, async || match self.client().diagnose().await {
@@ -108,7 +124,7 @@ impl Pods {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_majority_leaves_at_once_and_joins_again_on_its_old_volumes() {
-    let mut pods = Pods::new(5).await;
+    let mut pods = Pods { listed_count: 5, ..Pods::new(5).await };
     pods.start(0..5, "--autopilot-voters=7");
     let ids = pods.await_voters(&[0, 1, 2, 3, 4]).await;
     pods.kill(4);
@@ -118,6 +134,7 @@ async fn a_majority_leaves_at_once_and_joins_again_on_its_old_volumes() {
     eventually("a write", async || pods.client().put("key", "value").await).await;
 
     pods.api.set_replicas(3);
+    pods.listed_count = 3;
     pods.start(1..3, "");
     let grown = pods.await_voters(&[0, 1, 2]).await;
     assert_ne!(grown[1], ids[1]);
@@ -150,7 +167,7 @@ async fn a_pod_that_may_not_read_the_replicas_is_reported_and_stops_with_its_vot
 
 #[tokio::test(flavor = "multi_thread")]
 async fn voters_that_fail_together_are_reported_and_a_spare_keeps_the_zones_apart() {
-    let mut pods = Pods::new(5).await;
+    let mut pods = Pods::new(3).await;
     let flags = |placement: &str| format!("--autopilot-remove-after=5s {placement}");
     pods.start(0..2, &flags("--node=n1 --zone-from-node"));
     pods.start(2..3, &flags("--node=n2 --zone=west"));
@@ -158,6 +175,7 @@ async fn voters_that_fail_together_are_reported_and_a_spare_keeps_the_zones_apar
         .await;
     pods.await_evidence("zone east stops the cluster", true).await;
 
+    pods.api.set_replicas(5);
     pods.start(3..4, &flags("--zone=west --leader-priority=9"));
     pods.start(4..5, &flags("--zone=north"));
     for spare in [3, 4] {
@@ -166,4 +184,57 @@ async fn voters_that_fail_together_are_reported_and_a_spare_keeps_the_zones_apar
     pods.kill(1);
     pods.await_voters(&[0, 2, 4]).await;
     pods.await_evidence("the loss of", false).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_surplus_pod_asks_again_when_the_api_server_refuses_it() {
+    let mut pods = Pods::new(3).await;
+    pods.start(0..3, "");
+    pods.await_voters(&[0, 1, 2]).await;
+    pods.api.set_replicas(1);
+    pods.api.refuse_next(4);
+    pods.delete(1..3);
+    pods.await_voters(&[0]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn spares_get_the_votes_of_surplus_pods() {
+    let mut pods = Pods::new(3).await;
+    let flags = "--autopilot-remove-after=5s";
+    pods.start(0..3, flags);
+    pods.await_voters(&[0, 1, 2]).await;
+    pods.api.set_replicas(5);
+    pods.start(3..4, &format!("{flags} --leader-priority=2"));
+    pods.start(4..5, flags);
+    pods.await_spares(&[3, 4]).await;
+    pods.kill(1);
+    pods.await_voters(&[0, 2, 3]).await;
+    pods.kill(2);
+    pods.await_voters(&[0, 3, 4]).await;
+    pods.start(1..3, flags);
+    pods.await_spares(&[1, 2]).await;
+    pods.api.set_replicas(3);
+    pods.delete(3..5);
+    pods.await_voters(&[0, 1, 2]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_empty_pod_bootstraps_no_second_cluster_while_unlisted_pods_are_unresponsive() {
+    let mut pods = Pods { listed_count: 1, ..Pods::new(1).await };
+    pods.start(0..1, "--autopilot-voters=7");
+    eventually("a write", async || pods.client().put("key", "value").await).await;
+    pods.api.set_replicas(3);
+    pods.start(1..3, "--autopilot-voters=7");
+    pods.await_voters(&[0, 1, 2]).await;
+    for other in [1, 2] {
+        logged(&pods.running[&other], &["ready to serve"]).await;
+    }
+
+    pods.kill(0);
+    [1, 2].iter().for_each(|other| pods.running[other].pause());
+    fs::remove_dir_all(pods.slots[0].node.path("data")).unwrap();
+    pods.start(0..1, "--autopilot-voters=7");
+    logged(&pods.running[&0], &["not bootstrapping"]).await;
+    [1, 2].iter().for_each(|other| pods.running[other].resume());
+    assert!(eventually("a read", async || pods.client().get("key").await).await.is_some());
 }

@@ -43,7 +43,7 @@ impl<E: Environment> Pilot<E> {
             if !is_settled || matches!(step, Step::Remove(_)) {
                 continue;
             }
-            let mut facts = self.gather(&autopilot, &members, step == Step::Wait);
+            let mut facts = self.gather(&autopilot, &members, step);
             if let Some(action) = self.decide_with_peers(&mut facts).await
                 && let Err(error) = self.carry_out(action, &facts, &members).await
             {
@@ -59,7 +59,7 @@ impl<E: Environment> Pilot<E> {
             && self.changes.committed_config().is_some_and(|it| it.voter_ids().all(is_listed))
     }
 
-    fn gather(&self, autopilot: &Autopilot, members: &[Member], is_scaling_down: bool) -> Facts {
+    fn gather(&self, autopilot: &Autopilot, members: &[Member], scaling: Step) -> Facts {
         let listed = |member: &Member| {
             let silence = self.health.peer_health.downtimes.with_quorum(member.id);
             Listed {
@@ -72,7 +72,8 @@ impl<E: Environment> Pilot<E> {
         Facts {
             members: members.iter().map(listed).collect(),
             spare: self.spare(autopilot, members),
-            is_scaling_down,
+            is_scaling_down: scaling != Step::Done,
+            needs_voter: scaling == Step::AddVoter,
             voters_wanted: self.voters_wanted(members),
             voters_min: autopilot.voters_min,
             remove_after: autopilot.remove_after,
@@ -170,7 +171,7 @@ impl<E: Environment> Pilot<E> {
     }
 
     /// The number of voters that the cluster is to have.
-    fn voters_wanted(&self, members: &[Member]) -> usize {
+    pub(super) fn voters_wanted(&self, members: &[Member]) -> usize {
         let numbers = |of_learners: bool| {
             let group = members.iter().filter(|it| it.is_learner == of_learners && !it.is_observer);
             let number = |it: &Member| self.health.deployment_of(it.id).voters_wanted;

@@ -17,7 +17,7 @@ mod announcements;
 mod joins;
 pub(crate) mod known_urls;
 mod maintenance;
-mod orchestrator;
+pub(crate) mod orchestrator;
 mod scale_down;
 
 use std::sync::{Arc, OnceLock};

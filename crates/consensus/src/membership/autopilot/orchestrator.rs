@@ -1,14 +1,15 @@
 //! Reads the number of replicas from the system that runs the members.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use kvorum_policy::membership::scale_down::{Scale, ScaleError};
+use kvorum_policy::membership::scale_down::{Cause, Scale, ScaleError};
 use parking_lot::Mutex;
 
 use super::Pilot;
-use crate::environment::Environment;
+use crate::environment::{Environment, Runtime};
 
 /// The time limit of one request.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(3);
@@ -29,6 +30,7 @@ pub trait Orchestrator: Send + Sync {
 pub(crate) struct ScaleReader {
     orchestrator: Box<dyn Orchestrator>,
     last: Mutex<Option<Answer>>,
+    has_succeeded: AtomicBool,
 }
 
 #[derive(Clone)]
@@ -40,7 +42,12 @@ struct Answer {
 impl<E: Environment> Pilot<E> {
     /// Only the first call counts.
     pub(crate) fn set_orchestrator(self: &Arc<Self>, orchestrator: Box<dyn Orchestrator>) {
-        if self.scale.set(ScaleReader { orchestrator, last: Mutex::default() }).is_ok() {
+        let reader = ScaleReader {
+            orchestrator,
+            last: Mutex::default(),
+            has_succeeded: AtomicBool::new(false),
+        };
+        if self.scale.set(reader).is_ok() {
             self.raft.spawn(self.clone().check_scale());
         }
     }
@@ -51,6 +58,11 @@ impl<E: Environment> Pilot<E> {
         answer.scale.err().map(|error| error.message)
     }
 
+    /// True if any request since the start has succeeded.
+    pub(super) fn has_read_scale(&self) -> bool {
+        self.scale.get().is_some_and(|reader| reader.has_succeeded.load(Ordering::Relaxed))
+    }
+
     /// The last answer if it is younger than `age_max`, or else a new one. None without an orchestrator.
     pub(super) async fn read_scale(&self, age_max: Duration) -> Option<Result<Scale, ScaleError>> {
         let reader = self.scale.get()?;
@@ -58,11 +70,8 @@ impl<E: Environment> Pilot<E> {
         if let Some(last) = last.filter(|last| self.raft.now().saturating_sub(last.at) < age_max) {
             return Some(last.scale);
         }
-        let answered = E::timeout(REQUEST_TIME_MAX, reader.orchestrator.scale()).await;
-        let scale = answered.unwrap_or_else(|_| {
-            let message = format!("no answer within {REQUEST_TIME_MAX:?}");
-            Err(ScaleError { message, is_refusal: false })
-        });
+        let scale = ask::<E::Runtime>(&*reader.orchestrator).await;
+        reader.has_succeeded.fetch_or(scale.is_ok(), Ordering::Relaxed);
         *reader.last.lock() = Some(Answer { at: self.raft.now(), scale: scale.clone() });
         Some(scale)
     }
@@ -84,4 +93,12 @@ impl<E: Environment> Pilot<E> {
             E::sleep(RETRY_INTERVAL).await;
         }
     }
+}
+
+/// Sends one request, with a time limit.
+pub(crate) async fn ask<R: Runtime>(orchestrator: &dyn Orchestrator) -> Result<Scale, ScaleError> {
+    R::timeout(REQUEST_TIME_MAX, orchestrator.scale()).await.unwrap_or_else(|_| {
+        let message = format!("no answer within {REQUEST_TIME_MAX:?}");
+        Err(ScaleError { message, cause: Cause::Unavailable })
+    })
 }

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use kvorum_policy::membership::Member;
-use kvorum_policy::membership::scale_down::{self, Facts, Replica, Scale, Step, StopStep};
+use kvorum_policy::membership::scale_down::{
+    self, Facts, Replica, Scale, Step, StopStep, Stopping,
+};
 
 use super::Pilot;
 use crate::environment::{Decision, Environment};
@@ -24,7 +26,9 @@ impl<E: Environment> Pilot<E> {
         let mut last = StopStep::Retry;
         while let Some(scale) = self.read_scale(Duration::ZERO).await {
             let waited = self.raft.now().saturating_sub(since);
-            let step = scale_down::next_stop_step(&autopilot.name, &scale, last, waited);
+            let has_read_scale = self.has_read_scale();
+            let member = Stopping { name: &autopilot.name, waited, last, has_read_scale };
+            let step = scale_down::next_stop_step(member, &scale);
             match step {
                 StopStep::Stop => return,
                 StopStep::Abort => {
@@ -60,7 +64,12 @@ impl<E: Environment> Pilot<E> {
         if self.changes.committed_config().is_none() {
             return Step::Wait;
         }
-        let facts = Facts { replicas: self.replicas(), leader: self.raft.id, is_settled };
+        let facts = Facts {
+            replicas: self.replicas(),
+            leader: self.raft.id,
+            is_settled,
+            voters_wanted: self.voters_wanted(&self.raft.reader.members()),
+        };
         let step = scale_down::decide(&facts, scale);
         let Step::Remove(id) = step else { return step };
         match self.changes.change_unchecked(MemberChange::Remove { id }).await {

@@ -3,6 +3,7 @@
 use std::io;
 
 use kvorum_policy::membership::newcomer::{Unusable, Verdict};
+use kvorum_policy::membership::scale_down::may_bootstrap;
 use kvorum_proto::peer::{self, Joined, Newcomer};
 use kvorum_types::{ClusterId, MemberId};
 
@@ -15,9 +16,10 @@ use crate::environment::{Autopilot, Decision, InitialMember, Runtime, StartError
 use crate::member::directory::set_aside::OldData;
 use crate::member::directory::{Identity, wal_location};
 use crate::membership::autopilot::known_urls::KnownUrls;
+use crate::membership::autopilot::orchestrator::ask;
 
-/// The number of election timeouts after which a failed restore is repeated.
-const RESTORE_RETRY_ELECTIONS: u32 = 10;
+/// The number of election timeouts after which a failed restore, or a bootstrap that was held back, is tried again.
+const RETRY_ELECTIONS: u32 = 10;
 
 /// The number of election timeouts for which an older copy looks for a leader. Then it is judged anew: the other disks may
 /// have been put back too.
@@ -126,6 +128,9 @@ async fn find_cluster<R: Runtime>(
         let holders = SmallFiles::of(arrival).holders().map_err(disk_error)?;
         let search = Search::new::<R>(arrival, newcomer.clone(), reason, holders);
         match search.run::<R>(peers).await.map_err(disk_error)? {
+            Conclusion::AllEmpty { .. } if has_unlisted_pods::<R>(arrival, peers).await => {
+                R::sleep(RETRY_ELECTIONS * arrival.election_timeout).await;
+            }
             Conclusion::AllEmpty { joined, needs_backup } if arrival.autopilot.restores => {
                 let identity = identity_of(joined);
                 if let Some(restored) = restore::<R>(arrival, peers, identity, needs_backup).await?
@@ -142,6 +147,28 @@ async fn find_cluster<R: Runtime>(
             }
         }
     }
+}
+
+/// True, with a warning, if the orchestrator runs more members than the operator lists. An orchestrator that does not answer holds
+/// nothing up.
+async fn has_unlisted_pods<R: Runtime>(arrival: &Arrival<'_>, peers: &impl JoinPeers) -> bool {
+    let Some(orchestrator) = peers.orchestrator() else { return false };
+    let Ok(scale) = ask::<R>(orchestrator).await else { return false };
+    let listed = arrival.autopilot.listed.len();
+    if may_bootstrap(&scale, listed) {
+        return false;
+    }
+    let replicas = scale.ordinals.len();
+    tracing::warn!(
+        replicas,
+        listed,
+        "autopilot: not bootstrapping: the StatefulSet has pods that --initial-cluster does not list, and they may have the data; \
+         list them, and restart this pod"
+    );
+    peers.show_wait(&format!(
+        "--initial-cluster lists {listed} of {replicas} pods, and the others may have the data"
+    ));
+    true
 }
 
 /// Records the member at `url`, which has listed the newcomer, as having data. A newcomer that restarts before its first
@@ -175,7 +202,7 @@ async fn restore<R: Runtime>(
             "autopilot: all initial members are empty, and no backup can be restored: retrying; see the error"
         );
         peers.show_wait(&format!("no backup can be restored: {error}"));
-        R::sleep(RESTORE_RETRY_ELECTIONS * arrival.election_timeout).await;
+        R::sleep(RETRY_ELECTIONS * arrival.election_timeout).await;
         return Ok(None);
     }
     own.end_restore().map_err(disk_error)?;

@@ -36,6 +36,7 @@ use kvorum_proto::peer::{JoinReply, Newcomer};
 
 use super::Identity;
 use crate::environment::{Autopilot, Decision, StartError};
+use crate::membership::autopilot::Orchestrator;
 
 pub use self::identify::identify_by_autopilot;
 pub use self::lobby::Lobby;
@@ -77,6 +78,11 @@ pub trait JoinPeers: Sync {
         _needs_backup: bool,
     ) -> impl Future<Output = Result<(), String>> + Send {
         async { Err("this program reads no backups".to_owned()) }
+    }
+
+    /// The system that runs the members, if this one may ask it.
+    fn orchestrator(&self) -> Option<&dyn Orchestrator> {
+        None
     }
 
     /// Counts a decision.
