@@ -26,6 +26,7 @@ mod ballast;
 mod disk;
 mod faulty;
 mod known_files;
+mod platform;
 mod real;
 mod removed_files;
 mod wrapped;

@@ -2,24 +2,23 @@
 
 use std::fmt;
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, IoSlice, IoSliceMut};
-use std::num::NonZeroU64;
+use std::io::{self, IoSlice};
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::panic::RefUnwindSafe;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustix::fs::{Advice, FallocateFlags, FlockOperation, StatVfs};
-use rustix::io::{Errno, ReadWriteFlags};
+use rustix::fs::{FlockOperation, StatVfs};
+use rustix::io::Errno;
 
-use crate::{Disk, DiskFile, DiskLock, LockError, OpenMode, UNKNOWN_BYTES};
+use crate::{Disk, DiskFile, DiskLock, LockError, OpenMode, UNKNOWN_BYTES, platform};
 
 /// Only the owner may access files and directories, because they hold the data of clients.
 const FILE_MODE: u32 = 0o600;
 const DIRECTORY_MODE: u32 = 0o700;
 
-/// The maximum number of parts that Linux accepts in one write (`IOV_MAX`).
+/// The maximum number of parts that Linux and macOS accept in one write (`IOV_MAX`).
 const PARTS_PER_WRITE_MAX: usize = 1024;
 
 /// A file that gets no descriptor is opened so often, with this pause.
@@ -160,15 +159,15 @@ impl Disk for RealDisk {
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        if self.sync { with_descriptor(|| File::open(dir))?.sync_all() } else { Ok(()) }
+        if self.sync { platform::sync_dir(&with_descriptor(|| File::open(dir))?) } else { Ok(()) }
     }
 
     fn available_bytes(&self, dir: &Path) -> io::Result<u64> {
-        Ok(available_bytes(&rustix::fs::statvfs(dir)?))
+        Ok(available_bytes(&platform::file_system_stats(dir)?))
     }
 
     fn total_bytes(&self, dir: &Path) -> io::Result<u64> {
-        let numbers = rustix::fs::statvfs(dir)?;
+        let numbers = platform::file_system_stats(dir)?;
         Ok(numbers.f_blocks.saturating_mul(numbers.f_frsize))
     }
 
@@ -227,17 +226,6 @@ impl RealFile {
         }
         Ok(())
     }
-
-    fn write_zeroes(&self, bytes: u64) -> io::Result<()> {
-        let zeroes = vec![0; 64 * 1024];
-        let mut offset = self.len()?;
-        while offset < bytes {
-            let count = (bytes - offset).min(zeroes.len() as u64);
-            self.file.write_all_at(&zeroes[..count as usize], offset)?;
-            offset += count;
-        }
-        Ok(())
-    }
 }
 
 impl DiskFile for RealFile {
@@ -255,19 +243,11 @@ impl DiskFile for RealFile {
     }
 
     fn read_cached_at(&self, offset: u64, into: &mut [u8]) -> io::Result<usize> {
-        let length = into.len();
-        let parts = &mut [IoSliceMut::new(into)];
-        match rustix::io::preadv2(&self.file, parts, offset, ReadWriteFlags::NOWAIT) {
-            Ok(count) if count == length => Ok(count),
-            // Only a read that may wait tells the end of the file, or a failure, from bytes that are not cached.
-            Ok(_) | Err(_) => Err(io::ErrorKind::WouldBlock.into()),
-        }
+        platform::read_cached_at(&self.file, offset, into)
     }
 
     fn drop_cached(&self, offset: u64, bytes: u64) {
-        if let Some(bytes) = NonZeroU64::new(bytes) {
-            let _ = rustix::fs::fadvise(&self.file, offset, Some(bytes), Advice::DontNeed);
-        }
+        platform::drop_cached(&self.file, offset, bytes);
     }
 
     fn write_all_at(&self, mut offset: u64, parts: &[&[u8]]) -> io::Result<()> {
@@ -278,13 +258,7 @@ impl DiskFile for RealFile {
     }
 
     fn allocate(&self, bytes: u64) -> io::Result<()> {
-        loop {
-            match rustix::fs::fallocate(&self.file, FallocateFlags::empty(), 0, bytes) {
-                Err(Errno::INTR) => {}
-                Err(Errno::OPNOTSUPP) => return self.write_zeroes(bytes),
-                allocated => return Ok(allocated?),
-            }
-        }
+        platform::allocate(&self.file, bytes)
     }
 
     fn truncate(&self, bytes: u64) -> io::Result<()> {
@@ -296,7 +270,7 @@ impl DiskFile for RealFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        if self.sync { self.file.sync_data() } else { Ok(()) }
+        if self.sync { platform::sync_data(&self.file) } else { Ok(()) }
     }
 
     fn start_writing(&self, offset: u64, bytes: u64) {
