@@ -3,12 +3,14 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use kvorum_consensus::{Clock, RepeatLimit, WallClock};
-use rustix::time::{ClockId, clock_gettime};
+use rustix::time::clock_gettime;
+
+use crate::platform::LEASE_CLOCK;
 
 /// Time since the machine booted, including time spent suspended: leases expire during that time too.
 pub fn machine() -> Clock {
     Clock::new(|| {
-        let now = clock_gettime(ClockId::Boottime);
+        let now = clock_gettime(LEASE_CLOCK);
         let seconds = u64::try_from(now.tv_sec).unwrap_or(0);
         Duration::from_secs(seconds) + Duration::from_nanos(u64::try_from(now.tv_nsec).unwrap_or(0))
     })

@@ -44,6 +44,7 @@ mod transport;
 
 pub mod clock;
 mod cuts;
+mod platform;
 pub mod socket;
 mod traffic;
 pub mod url;

@@ -136,6 +136,7 @@ async fn messages_pass_both_ways_over_tcp_and_unix_sockets() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs a second loopback address")]
 async fn connections_come_from_the_local_address() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let urls = [format!("http://{}", listener.local_addr().unwrap())];

@@ -43,6 +43,7 @@ const SERVER: &[&str] = &[
     "hyper",
     "hyper-util",
     "indicatif",
+    "libc",
     "pem",
     "percent-encoding",
     "pprof",
@@ -174,7 +175,11 @@ const PACKAGES: [Package; 29] = [
     Package {
         folder: "crates/peer",
         workspace: &["consensus", "machine", "metrics", "pool", "proto", "tls", "types"],
-        layers: &[CORE, RUNTIME, &["aws-lc-rs", "hickory-resolver", "prost", "rustix", "socket2"]],
+        layers: &[
+            CORE,
+            RUNTIME,
+            &["aws-lc-rs", "hickory-resolver", "libc", "prost", "rustix", "socket2"],
+        ],
     },
     Package {
         folder: "server",
@@ -290,9 +295,11 @@ impl Manifest {
         Ok(Manifest { path: path.to_owned(), folder, text: text.to_owned(), table })
     }
 
-    /// The dependencies under `key`, name and requirement.
+    /// The dependencies under `key`, name and requirement, with those for some targets only.
     pub fn dependencies(&self, key: &str) -> impl Iterator<Item = (&String, &Value)> {
-        self.table.get(key).and_then(Value::as_table).into_iter().flatten()
+        let targets = self.table.get("target").and_then(Value::as_table).into_iter().flatten();
+        let tables = targets.filter_map(move |(_, target)| target.get(key));
+        self.table.get(key).into_iter().chain(tables).filter_map(Value::as_table).flatten()
     }
 
     /// A finding at the first line that begins with `word`.

@@ -11,6 +11,7 @@ use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpSocket, TcpStream, UnixStream, lookup_host};
 
+use crate::platform;
 use crate::url::Address;
 
 /// The first byte of a TLS handshake. No HTTP request and no peer's handshake begins with it.
@@ -116,9 +117,7 @@ impl Socket {
             TcpKeepalive::new().with_time(interval).with_interval(interval).with_retries(PROBES);
         let socket = SockRef::from(tcp);
         socket.set_tcp_keepalive(&keepalive)?;
-        #[cfg(target_os = "linux")]
-        socket.set_tcp_user_timeout(Some(dead_after))?;
-        Ok(())
+        platform::set_unacknowledged_timeout(&socket, dead_after)
     }
 }
 
