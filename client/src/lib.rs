@@ -191,6 +191,8 @@ mod ordering;
 mod pages;
 mod peer_url;
 mod permission;
+#[doc(hidden)]
+pub mod platform;
 mod range;
 pub mod retry;
 mod roles;

@@ -410,6 +410,7 @@ fn end_while_a_password_is_typed(end: impl FnOnce(&mut ChildStdin, &str)) -> Str
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs the script of util-linux")]
 fn a_signal_at_the_password_prompt_leaves_a_terminal_that_shows_its_input() {
     let interrupted = end_while_a_password_is_typed(|keyboard, _| {
         keyboard.write_all(b"secret\x03").unwrap();

@@ -28,6 +28,9 @@ const DISK: &str = "crates/disk";
 /// The only file of a client tool that saves a file: a backup, which is not part of a member's data.
 const SAVES_BACKUPS: &str = "client/src/bin/kvorumctl/commands/snapshot.rs";
 
+/// The folder that has the syncs of [`SAVES_BACKUPS`] for each system.
+const SYNCS_BACKUPS: &str = "client/src/platform/";
+
 /// The only file that may name sled, which opens its own files.
 const SLED: &str = "crates/catalog/src/database.rs";
 
@@ -191,7 +194,8 @@ fn no_unbounded_channel(source: &Source) -> Vec<Finding> {
 }
 
 fn only_disk_makes_durable(source: &Source) -> Vec<Finding> {
-    if source.package_folder() == DISK || source.path == SAVES_BACKUPS {
+    let saves_backups = source.path == SAVES_BACKUPS || source.path.starts_with(SYNCS_BACKUPS);
+    if source.package_folder() == DISK || saves_backups {
         return Vec::new();
     }
     let patterns: [&[&str]; 7] = [

@@ -54,15 +54,21 @@ pub fn server() -> Command {
     Command::new(server_path())
 }
 
+/// The file of this program. macOS reports the link by which it was started, so links are resolved.
+fn own_path() -> PathBuf {
+    let reported = std::env::current_exe().unwrap_or_default();
+    reported.canonicalize().unwrap_or(reported)
+}
+
 fn server_path() -> PathBuf {
-    let beside = std::env::current_exe().unwrap_or_default().with_file_name(SERVER);
+    let beside = own_path().with_file_name(SERVER);
     // Without a slash, the system looks for it in PATH.
     if beside.is_file() { beside } else { PathBuf::from(SERVER) }
 }
 
 /// The failure after `kvorum` could not be started.
 pub fn not_started(error: &std::io::Error) -> Failure {
-    let own = std::env::current_exe().unwrap_or_default();
+    let own = own_path();
     let path = server_path();
     let text = match error.kind() {
         ErrorKind::NotFound => format!(

@@ -2,12 +2,10 @@
 
 use std::time::Duration;
 
+use kvorum_client::platform::{own_cpu, process_usage};
+
 use crate::go::json::Object;
 use crate::go::size;
-
-/// Clock ticks per second in `/proc/PID/stat`. The kernel converts its own units to these, which are 100 per second on
-/// every architecture that Rust's standard library supports.
-const TICKS_PER_SECOND: u64 = 100;
 
 /// Measures the resource usage of processes during a run.
 pub struct Meter {
@@ -35,8 +33,8 @@ pub struct ServerUsage {
     pub cpu: Option<Duration>,
     /// Resident memory at the end; 0 if the process has ended.
     pub resident_bytes: u64,
-    /// Highest resident memory since the process started.
-    pub resident_bytes_max: u64,
+    /// Highest resident memory since the process started; `None` if the system does not report it.
+    pub resident_bytes_max: Option<u64>,
 }
 
 impl Meter {
@@ -50,12 +48,14 @@ impl Meter {
 
     /// Starts the measurement again from now.
     pub fn start(&mut self) -> Result<(), String> {
-        self.own_before = cpu("self").unwrap_or_default();
+        self.own_before = own_cpu().unwrap_or_default();
         self.before = self
             .pids
             .iter()
             .map(|pid| {
-                cpu(&pid.to_string()).ok_or_else(|| format!("--pids: there is no process {pid}"))
+                process_usage(*pid)
+                    .map(|usage| usage.cpu)
+                    .ok_or_else(|| format!("--pids: there is no process {pid}"))
             })
             .collect::<Result<_, _>>()?;
         Ok(())
@@ -64,16 +64,15 @@ impl Meter {
     /// Returns the usage since the start.
     pub fn stop(&self) -> Usage {
         let servers = self.pids.iter().zip(&self.before).map(|(pid, before)| {
-            let name = pid.to_string();
-            let status = read(&name, "status").unwrap_or_default();
+            let usage = process_usage(*pid);
             ServerUsage {
                 pid: *pid,
-                cpu: cpu(&name).map(|after| after.saturating_sub(*before)),
-                resident_bytes: kilobytes(&status, "VmRSS:") * 1024,
-                resident_bytes_max: kilobytes(&status, "VmHWM:") * 1024,
+                cpu: usage.map(|after| after.cpu.saturating_sub(*before)),
+                resident_bytes: usage.map_or(0, |usage| usage.resident_bytes),
+                resident_bytes_max: usage.map_or(Some(0), |usage| usage.resident_bytes_max),
             }
         });
-        let own = cpu("self").unwrap_or_default().saturating_sub(self.own_before);
+        let own = own_cpu().unwrap_or_default().saturating_sub(self.own_before);
         Usage { own, servers: servers.collect() }
     }
 }
@@ -100,7 +99,7 @@ impl Usage {
                 .always("pid", server.pid)
                 .always("ended", server.cpu.is_none())
                 .always("resident_bytes", server.resident_bytes)
-                .always("resident_bytes_max", server.resident_bytes_max)
+                .optional("resident_bytes_max", server.resident_bytes_max)
                 .finish()
         });
         let all = cost(self.server_cpu())
@@ -121,46 +120,11 @@ impl Usage {
     }
 }
 
-fn read(pid: &str, file: &str) -> Option<String> {
-    std::fs::read_to_string(format!("/proc/{pid}/{file}")).ok()
-}
-
-/// Returns the user and system time of a process so far.
-fn cpu(pid: &str) -> Option<Duration> {
-    cpu_of_stat(&read(pid, "stat")?)
-}
-
-/// Adds the 14th and 15th field of `/proc/PID/stat`. The second field is the program's name in brackets and may contain
-/// anything, so the fields are counted from its closing bracket.
-fn cpu_of_stat(stat: &str) -> Option<Duration> {
-    let (_, rest) = stat.rsplit_once(')')?;
-    let mut fields = rest.split_ascii_whitespace().skip(11);
-    let mut ticks = || fields.next()?.parse::<u64>().ok();
-    let total = ticks()?.checked_add(ticks()?)?;
-    Some(Duration::from_millis(total * 1000 / TICKS_PER_SECOND))
-}
-
-/// Reads a line such as `VmRSS:     1234 kB` of `/proc/PID/status`.
-fn kilobytes(status: &str, name: &str) -> u64 {
-    let line = status.lines().find_map(|line| line.strip_prefix(name));
-    line.and_then(|line| line.split_ascii_whitespace().next()?.parse().ok()).unwrap_or(0)
-}
-
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
 
-    use super::{Meter, ServerUsage, Usage, cpu_of_stat, kilobytes};
-
-    #[test]
-    fn reads_what_the_kernel_writes() {
-        let stat = "42 (a) b (c) S 1 42 42 0 -1 4194560 100 0 0 0 250 125 0 0 20 0 9 0 100 1 2";
-        assert_eq!(cpu_of_stat(stat), Some(Duration::from_millis(3750)));
-        assert_eq!(cpu_of_stat("42 (short) S 1"), None);
-        let status = "Name:\tetcd\nVmHWM:\t    2048 kB\nVmRSS:\t    1024 kB\n";
-        assert_eq!((kilobytes(status, "VmRSS:"), kilobytes(status, "VmHWM:")), (1024, 2048));
-        assert_eq!(kilobytes(status, "VmSwap:"), 0);
-    }
+    use super::{Meter, ServerUsage, Usage};
 
     #[test]
     fn this_process_can_be_watched() {

@@ -21,7 +21,7 @@ fn report(kind: &str, pids: bool) -> Report {
         pid,
         cpu,
         resident_bytes,
-        resident_bytes_max: resident_bytes * 2,
+        resident_bytes_max: Some(resident_bytes * 2),
     };
     let servers = if pids {
         vec![server(11, Some(Duration::from_micros(300)), 1_000_000), server(12, None, 0)]

@@ -20,7 +20,7 @@ pub fn how(status: ExitStatus) -> String {
     }
 }
 
-/// Names of the signals that usually end a command. Their numbers are the same on every Linux.
+/// Names of the signals that usually end a command. Their numbers are the same on Linux and macOS.
 fn signal_name(signal: i32) -> String {
     let name = match signal {
         1 => "hangup",

@@ -12,7 +12,7 @@ use std::time::Duration;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Command};
 use indicatif::{ProgressBar, ProgressStyle};
-use kvorum_client::{Error, Snapshot, SnapshotBase, SnapshotFormat};
+use kvorum_client::{Error, Snapshot, SnapshotBase, SnapshotFormat, platform};
 use tokio::time::timeout;
 use tonic::Code;
 
@@ -312,19 +312,18 @@ impl Part {
         self.written_bytes += bytes.len() as u64;
         let passed = |step: u64| before / step < self.written_bytes / step;
         if passed(SYNC_BYTES) {
-            self.file.sync_data()?;
+            platform::sync_data(&self.file)?;
         } else if passed(WRITE_BYTES) {
-            // Linux starts to write the changed pages, and drops those that are written from its cache.
-            #[cfg(target_os = "linux")]
-            let _ = rustix::fs::fadvise(&self.file, 0, None, rustix::fs::Advice::DontNeed);
+            platform::start_writing(&self.file);
         }
         Ok(())
     }
 
     /// Renames the file to its final name. File and name are durable on return.
     fn keep(mut self, path: &Path) -> Result {
-        let kept =
-            self.file.sync_all().and_then(|()| fs::rename(&self.path, path)).and_then(|()| {
+        let kept = platform::sync_all(&self.file)
+            .and_then(|()| fs::rename(&self.path, path))
+            .and_then(|()| {
                 self.is_kept = true;
                 sync_parent(path)
             });
@@ -349,7 +348,7 @@ impl Drop for Part {
 
 fn sync_parent(path: &Path) -> io::Result<()> {
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-    File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
+    platform::sync_all(&File::open(parent.unwrap_or(Path::new(".")))?)
 }
 
 fn failed(path: &Path, error: &io::Error) -> Failure {

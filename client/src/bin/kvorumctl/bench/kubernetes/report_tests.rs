@@ -20,7 +20,7 @@ fn trial(latency: Duration) -> Trial {
         pid: 11,
         cpu: Some(Duration::from_micros(300)),
         resident_bytes: 3_000_000,
-        resident_bytes_max: 4_000_000,
+        resident_bytes_max: Some(4_000_000),
     };
     let usage = Usage { own: Duration::from_micros(40), servers: vec![server] };
     Trial { nodes: 100, elapsed: Duration::from_secs(10), outcome, usage }

@@ -21,7 +21,7 @@ fn stats(faults: Faults) -> Stats {
         pid: 11,
         cpu: Some(Duration::from_micros(300)),
         resident_bytes: 3_000_000,
-        resident_bytes_max: 4_000_000,
+        resident_bytes_max: Some(4_000_000),
     };
     Stats {
         plan: Plan::read(kind, matches).unwrap(),
