@@ -12,7 +12,7 @@ const DECAY_MS: RangeInclusive<i64> = 0..=DECAY_MS_MAX;
 /// The settings to change. `None` leaves a setting as it is.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Change {
-    /// Enables or disables the allocator's background threads, which give pages back.
+    /// Enables or disables the allocator's background threads, which give pages back. Ignored on macOS, which has none.
     pub background_threads: Option<bool>,
     /// Time for which freed pages are kept, in milliseconds, from 0 to [`DECAY_MS_MAX`].
     pub dirty_decay_ms: Option<i64>,
@@ -148,8 +148,8 @@ impl Change {
                 write(format!("arena.{arena}.{name}"), value)?;
             }
         }
-        let switches =
-            [("background_thread", self.background_threads), ("prof.active", self.profiling)];
+        let background_threads = self.background_threads.filter(|_| knobs.has_background_threads());
+        let switches = [("background_thread", background_threads), ("prof.active", self.profiling)];
         for (name, on) in switches {
             if let Some(on) = on {
                 write(name.to_owned(), Value::Switch(on))?;
@@ -227,7 +227,8 @@ mod tests {
 
     impl Knobs for Fake {
         fn read(&self, name: &str, _: Value) -> Result<Value, MallctlError> {
-            Ok(self.values.borrow()[name])
+            let unknown = || MallctlError { name: name.to_owned(), reason: "unknown".to_owned() };
+            self.values.borrow().get(name).copied().ok_or_else(unknown)
         }
 
         fn write(&self, name: &str, value: Value) -> Result<(), MallctlError> {
@@ -278,6 +279,15 @@ mod tests {
             assert_eq!(fake.values.borrow()["arena.0.muzzy_decay_ms"], Value::Signed(7));
             assert_eq!(fake.values.borrow()["prof.active"], Value::Switch(false));
         }
+    }
+
+    #[test]
+    fn an_allocator_without_background_threads_takes_the_other_settings() {
+        let fake = Fake::new();
+        fake.values.borrow_mut().remove("background_thread");
+        all(1, true).make(&fake).unwrap();
+        assert_eq!(fake.values.borrow()["prof.active"], Value::Switch(true));
+        assert!(!fake.values.borrow().contains_key("background_thread"));
     }
 
     /// Such an arena once kept the old decay time for good, because the arenas were listed first.

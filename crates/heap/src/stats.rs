@@ -1,6 +1,6 @@
 //! The allocator's statistics and current settings.
 
-use crate::mallctl::{self, MallctlError};
+use crate::mallctl::{self, Jemalloc, Knobs, MallctlError};
 
 /// All stats, taken at the same time.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -90,7 +90,8 @@ impl HeapStats {
             resident_bytes: mallctl::read_size("stats.resident")?,
             mapped_bytes: mallctl::read_size("stats.mapped")?,
             retained_bytes: mallctl::read_size("stats.retained")?,
-            background_threads: mallctl::read_switch("background_thread")?,
+            background_threads: Jemalloc.has_background_threads()
+                && mallctl::read_switch("background_thread")?,
             background_thread_count: mallctl::read_size("stats.background_thread.num_threads")?,
             dirty_decay_ms: mallctl::read_signed("arenas.dirty_decay_ms")? as i64,
             muzzy_decay_ms: mallctl::read_signed("arenas.muzzy_decay_ms")? as i64,

@@ -48,7 +48,7 @@ fn stats_count_what_is_held(heap: &Heap) {
     assert!(arenas.clone().any(|arena| arena.large_bytes >= 64 * MIB as u64));
     assert!(arenas.clone().any(|arena| arena.thread_count > 0 && arena.small_bytes > 0));
     assert_eq!(arenas.map(|arena| arena.metadata_bytes).sum::<u64>(), after.metadata_bytes);
-    assert!(after.background_threads, "as it is built");
+    assert_eq!(after.background_threads, !cfg!(target_vendor = "apple"), "as it is built");
     assert!(after.profiling.available && !after.profiling.active);
     assert_eq!(
         (after.profiling.sample_bytes, after.thread_cache_bytes_max),

@@ -44,6 +44,10 @@ pub(crate) trait Knobs {
     fn write(&self, name: &str, value: Value) -> Result<(), MallctlError>;
     /// The indexes of all existing arenas.
     fn arenas(&self) -> Result<Vec<u32>, MallctlError>;
+    /// False if the allocator was built without background threads, as on macOS. It then lacks their switch.
+    fn has_background_threads(&self) -> bool {
+        self.read("background_thread", Value::Switch(false)).is_ok()
+    }
 }
 
 /// The allocator that is linked into the process.

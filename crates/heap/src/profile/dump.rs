@@ -77,11 +77,16 @@ fn held_of(text: &str) -> Option<(u64, u64)> {
     Some((count.trim().parse().ok()?, bytes.parse().ok()?))
 }
 
-/// Parses a line of `/proc/self/maps`. Returns `None` unless it maps code from a file.
+/// Parses a line of `/proc/self/maps`, or `START-END: FILE` as written on macOS. Returns `None` unless it maps code from
+/// a file.
 fn mapping(line: &str) -> Option<Mapping> {
     let mut fields = line.split_whitespace();
     let (start, end) = fields.next()?.split_once('-')?;
     let hex = |text: &str| u64::from_str_radix(text, 16).ok();
+    if let Some(end) = end.strip_suffix(':') {
+        let file = line.split_once(": ")?.1.to_owned();
+        return Some(Mapping { start: hex(start)?, end: hex(end)?, offset: 0, file });
+    }
     let is_code = fields.next()?.contains('x');
     let offset = hex(fields.next()?)?;
     let file = fields.nth(2)?.to_owned();
@@ -108,6 +113,14 @@ MAPPED_LIBRARIES:
 7000-8000 rw-p 00000000 00:00 0
 8000-9000 r-xp 00000000 00:00 0                          [vdso]
 ";
+
+    #[test]
+    fn a_mapping_of_macos_is_parsed() {
+        let file = "/opt/my tools/kvorum".to_owned();
+        let expected = Mapping { start: 0x1_0000_4000, end: 0x1_0000_8000, offset: 0, file };
+        let line = "0000000100004000-0000000100008000: /opt/my tools/kvorum";
+        assert_eq!(mapping(line), Some(expected));
+    }
 
     #[test]
     fn a_dump_is_read() {
