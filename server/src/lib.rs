@@ -108,7 +108,7 @@
 //!
 //! # Features
 //!
-//! All but `fips` are on by default. A member with a setting whose feature is off does not start, and the error names both.
+//! All but `fips` and `portable` are on by default. A member with a setting whose feature is off does not start, and the error names both.
 //!
 //! | feature | for |
 //! |---|---|
@@ -119,6 +119,7 @@
 //! | `pprof`, `traces` | profiles; traces for OpenTelemetry |
 //! | `srv` | discovery of the initial members in DNS |
 //! | `fips` | AWS-LC's module for FIPS 140-3 |
+//! | `portable` | tests on Linux of the code for other systems, which need no feature |
 //!
 //! # Modules
 //!
@@ -137,6 +138,7 @@
 //! | `tasks` | work in the background: auto-compaction, corruption checks, the timeline |
 //! | `limits` | memory limits, quota, free disk space, fair admission |
 //! | [`config`] | settings, from flags, variables and files |
+//! | `platform` | calls and files that differ between Linux and other systems |
 //! | `printing` | macros that print, and do not panic at a closed pipe |
 
 #![cfg_attr(
@@ -166,6 +168,7 @@ mod member;
 #[cfg(feature = "cli")]
 mod migration;
 mod net;
+mod platform;
 mod tasks;
 mod telemetry;
 

@@ -12,9 +12,8 @@
 use std::convert::Infallible;
 use std::future::pending;
 use std::io;
-use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::os::unix::net::UnixDatagram;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,6 +22,7 @@ use tokio::time::sleep;
 use tracing::debug;
 
 use crate::embed::server::Server;
+use crate::platform;
 use crate::telemetry::start_progress::StartProgress;
 
 /// Time between two extensions of the start.
@@ -45,7 +45,7 @@ fn notify(states: &[NotifyState<'_>]) {
 /// Sends the states to a socket without a file, which `@` in front of its name stands for. Older versions of systemd and
 /// other supervisors have such a one.
 fn send_to_abstract(name: &[u8], states: &[NotifyState<'_>]) -> io::Result<()> {
-    let address = SocketAddr::from_abstract_name(name)?;
+    let address = platform::abstract_address(name)?;
     let message: String = states.iter().map(|state| format!("{state}\n")).collect();
     UnixDatagram::unbound()?.send_to_addr(message.as_bytes(), &address).map(drop)
 }
@@ -109,9 +109,13 @@ mod tests {
     use super::*;
 
     #[test]
+    #[cfg_attr(
+        not(all(target_os = "linux", not(feature = "portable"))),
+        ignore = "needs abstract sockets"
+    )]
     fn a_socket_without_a_file_gets_the_states() {
         let name = format!("kvorum-test-{}", std::process::id());
-        let address = SocketAddr::from_abstract_name(&name).unwrap();
+        let address = platform::abstract_address(name.as_bytes()).unwrap();
         let own = UnixDatagram::bind_addr(&address).unwrap();
         send_to_abstract(name.as_bytes(), &[NotifyState::Ready, NotifyState::Status("a")]).unwrap();
         let mut buffer = [0; 64];

@@ -40,7 +40,9 @@ async fn profiles_are_served_if_they_are_switched_on() {
     let (_, threads) = get(&server, "/debug/pprof/goroutine").await;
     assert_eq!(threads[..2], GZIP);
     let (_, listed) = get(&server, "/debug/pprof/goroutine?debug=1").await;
-    assert!(String::from_utf8(listed).unwrap().contains("kvorum-core"));
+    let is_unknown = cfg!(all(feature = "portable", not(target_os = "macos")));
+    let expected = if is_unknown { "unknown" } else { "kvorum-core" };
+    assert!(String::from_utf8(listed).unwrap().contains(expected));
     let (status, profile) = get(&server, "/debug/pprof/profile?seconds=1").await;
     assert_eq!((status, &profile[..2]), (200, &GZIP[..]));
     server.stop().await.unwrap();

@@ -18,7 +18,7 @@ const PASSED_ON_MAX: usize = 8;
 
 /// The folder of the server's code, and all its modules. Each may use only those after it.
 const SERVER: &str = "server/src";
-const SERVER_LAYERS: [&str; 12] = [
+const SERVER_LAYERS: [&str; 13] = [
     "cli",
     "migration",
     "embed",
@@ -30,6 +30,7 @@ const SERVER_LAYERS: [&str; 12] = [
     "tasks",
     "limits",
     "config",
+    "platform",
     "printing",
 ];
 

@@ -17,11 +17,11 @@ use super::allocator::Allocator;
 use super::effective::{EffectiveSettings, fitted};
 use super::error::MemoryError;
 use super::file;
-use super::machine::Machine;
 use super::memory_limit::{MemoryLimit, MemoryLimitStats};
 use super::memory_monitor::{MemoryMonitor, MonitorState, OwnProcess, Steps, Traffic};
 use super::stats::{PurgeStats, Reason};
 use crate::config::LIMIT_BYTES_MIN;
+use crate::platform::Machine;
 
 /// Maximum size of a profile. A dump has a line for each sampled call stack.
 const PROFILE_BYTES_MAX: u64 = 256 << 20;
@@ -411,7 +411,6 @@ mod tests {
             let disk = FaultyDisk::new();
             disk.create_dir_all(Path::new(DATA_DIR)).unwrap();
             let system = tempfile::tempdir().unwrap();
-            std::fs::create_dir(system.path().join("proc")).unwrap();
             TestMachine { disk, system, fails_disk: Arc::default() }
         }
 
@@ -421,12 +420,10 @@ mod tests {
             flags: &Settings,
             mib: u64,
         ) -> Result<(Memory, MemoryMonitor), MemoryError> {
-            let memory = format!("MemTotal: {} kB", mib * 1024);
-            std::fs::write(self.system.path().join("proc/meminfo"), memory).unwrap();
             let heap = Fake { disk: self.disk.clone(), fails_disk: self.fails_disk.clone() };
             let resources = Resources {
                 heap: Arc::new(heap),
-                machine: Machine::at(self.system.path()),
+                machine: Machine::with_memory(self.system.path(), mib * MIB),
                 pool: BufferPool::new(0),
                 memory_limit: MemoryLimit::default(),
                 disk: Arc::new(self.disk.clone()),
@@ -465,6 +462,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg(all(target_os = "linux", not(feature = "portable")))]
     fn limits_follow_a_control_group_that_changes() {
         let site = TestMachine::new();
         let (memory, _memory_monitor) = site.start(&Settings::default(), 4000).unwrap();

@@ -34,9 +34,9 @@ use tracing::{info, warn};
 use super::allocator::Allocator;
 use super::effective::EffectiveSettings;
 use super::eviction::Evictor;
-use super::machine::Machine;
 use super::memory_limit::{MemoryLimit, MemoryLimitStats};
 use super::stats::{Purges, Reason};
+use crate::platform::Machine;
 
 /// Pause between two measurements while memory is far below the limit.
 const PAUSE: Duration = Duration::from_millis(100);

@@ -22,7 +22,6 @@ mod eviction;
 mod file;
 mod forwarded;
 mod holder;
-mod machine;
 mod memory_limit;
 mod memory_monitor;
 mod restart;

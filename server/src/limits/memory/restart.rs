@@ -13,6 +13,7 @@ use kvorum_disk::RealDisk;
 use kvorum_heap::{CONF_VARIABLE, Merged, Settings};
 
 use super::file;
+use crate::platform;
 
 /// Environment variable that marks a restarted process. It is not the variable of any flag.
 const GUARD: &str = "_KVORUM_HEAP_CONF_SET";
@@ -65,10 +66,9 @@ pub(crate) fn restart_if_wanted(
 
 /// Executes this program again. Returns only if that fails.
 fn exec_again(conf: &str) -> std::io::Error {
-    let own = match std::env::current_exe() {
-        // An executable that was replaced or removed is still available under the second name.
-        Ok(own) if own.exists() => own,
-        _ => "/proc/self/exe".into(),
+    let own = match platform::own_executable() {
+        Ok(own) => own,
+        Err(error) => return error,
     };
     let mut arguments = std::env::args_os();
     let mut command = Command::new(own);

@@ -7,7 +7,6 @@
 use std::fmt::Display;
 use std::fs::{self, File, TryLockError};
 use std::io::{self, BufRead, BufReader, Write};
-use std::os::fd::AsRawFd;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixStream as Stream;
 use std::path::{Path, PathBuf};
@@ -24,6 +23,7 @@ use tokio::time::{sleep, timeout};
 
 use super::error::{MigrateError, Result};
 use crate::config::{FollowAction, FollowRequest};
+use crate::platform::DirAlias;
 
 /// The name of the socket.
 const SOCKET: &str = "migrate.sock";
@@ -229,8 +229,8 @@ async fn read_line(stream: &mut (impl AsyncRead + Unpin)) -> Option<String> {
 /// The path of the socket.
 struct SocketPath {
     path: PathBuf,
-    /// The data directory, while the path leads through its descriptor because the real one is too long.
-    _dir: Option<File>,
+    /// The alias of the data directory, if the real path is too long.
+    _dir: Option<DirAlias>,
 }
 
 impl SocketPath {
@@ -239,9 +239,8 @@ impl SocketPath {
         if path.as_os_str().len() <= PATH_BYTES_MAX {
             return Ok(SocketPath { path, _dir: None });
         }
-        let dir = File::open(data_dir)?;
-        let path = PathBuf::from(format!("/proc/self/fd/{}/{SOCKET}", dir.as_raw_fd()));
-        Ok(SocketPath { path, _dir: Some(dir) })
+        let dir = DirAlias::of(data_dir)?;
+        Ok(SocketPath { path: dir.path().join(SOCKET), _dir: Some(dir) })
     }
 }
 

@@ -7,7 +7,7 @@ use rustix::param::page_size;
 
 /// Root of the system's files; tests use another directory.
 #[derive(Clone, Debug)]
-pub(super) struct Machine {
+pub(crate) struct Machine {
     root: PathBuf,
 }
 
@@ -18,26 +18,29 @@ impl Default for Machine {
 }
 
 impl Machine {
-    /// Reads system files below `root`.
+    /// A machine with this much memory, whose system files are below `root`.
     #[cfg(test)]
-    pub(super) fn at(root: &Path) -> Machine {
+    pub(crate) fn with_memory(root: &Path, bytes: u64) -> Machine {
+        fs::create_dir_all(root.join("proc")).unwrap();
+        fs::write(root.join("proc/meminfo"), format!("MemTotal: {} kB", bytes / 1024)).unwrap();
         Machine { root: root.to_owned() }
     }
 
     /// Memory available to this process in total: that of the machine, or the limit of its control group. `None` if the
     /// system does not report it.
-    pub(super) fn memory_bytes(&self) -> Option<u64> {
+    pub(crate) fn memory_bytes(&self) -> Option<u64> {
         self.group_limits().into_iter().chain(self.total_bytes()).min()
     }
 
     /// Resident memory of this process.
-    pub(super) fn resident_bytes(&self) -> Option<u64> {
+    pub(crate) fn resident_bytes(&self) -> Option<u64> {
         let pages = self.read("proc/self/statm")?;
         let pages: u64 = pages.split_whitespace().nth(1)?.parse().ok()?;
         pages.checked_mul(page_size() as u64)
     }
 
-    fn total_bytes(&self) -> Option<u64> {
+    /// Memory of the machine, whatever the control group allows.
+    pub(crate) fn total_bytes(&self) -> Option<u64> {
         let text = self.read("proc/meminfo")?;
         let kib = text.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
         kib.split_whitespace().next()?.parse::<u64>().ok()?.checked_mul(1024)
@@ -164,12 +167,5 @@ mod tests {
             ("proc/self/cgroup", "4:memory:/\n"),
             ("sys/fs/cgroup/memory/memory.limit_in_bytes", "9223372036854771712\n"),
         ])
-    }
-
-    #[test]
-    fn this_process_has_memory() {
-        let machine = Machine::default();
-        let resident = machine.resident_bytes().unwrap();
-        assert!(resident > MIB && resident < machine.memory_bytes().unwrap());
     }
 }

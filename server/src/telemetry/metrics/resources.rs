@@ -55,6 +55,7 @@ fn size_class(page: &mut Sampled, class: &str, stats: &ClassStats) {
 /// The process, as the system describes it. A gauge whose value cannot be read keeps its last one.
 pub(super) fn process(page: &mut Sampled) {
     let stats = ProcessStats::take();
+    let usage = &stats.usage;
     page.float(Kind::Counter, "process_cpu_seconds_total", "CPU time in seconds")
         .set(stats.cpu_seconds);
     let start = page.float(
@@ -62,7 +63,7 @@ pub(super) fn process(page: &mut Sampled) {
         "process_start_time_seconds",
         "Start time of the process in seconds since 1970",
     );
-    start.set(stats.start_seconds.unwrap_or(start.value()));
+    start.set(usage.start_seconds.unwrap_or(start.value()));
     page.float(
         Kind::Gauge,
         "process_virtual_memory_max_bytes",
@@ -73,12 +74,12 @@ pub(super) fn process(page: &mut Sampled) {
         "process_network_receive_bytes_total",
         "Bytes that came over the network to this process's network namespace",
     )
-    .raise_to(stats.received_bytes.unwrap_or_default());
+    .raise_to(usage.received_bytes.unwrap_or_default());
     page.counter(
         "process_network_transmit_bytes_total",
         "Bytes that left this process's network namespace",
     )
-    .raise_to(stats.sent_bytes.unwrap_or_default());
+    .raise_to(usage.sent_bytes.unwrap_or_default());
     // Only the program has log outputs of its own.
     let dropped_lines = cfg_select! {
         feature = "cli" => logging::dropped_lines(),
@@ -90,12 +91,12 @@ pub(super) fn process(page: &mut Sampled) {
     )
     .raise_to(dropped_lines);
     let gauges = [
-        ("process_resident_memory_bytes", "Resident memory in bytes", stats.resident_bytes),
-        ("process_virtual_memory_bytes", "Virtual memory in bytes", stats.virtual_bytes),
-        ("process_threads", "Threads of the process", stats.threads),
+        ("process_resident_memory_bytes", "Resident memory in bytes", usage.resident_bytes),
+        ("process_virtual_memory_bytes", "Virtual memory in bytes", usage.virtual_bytes),
+        ("process_threads", "Threads of the process", usage.threads),
         // etcd has two names for each of these.
-        ("process_open_fds", "Open file descriptors", stats.open_fds),
-        ("os_fd_used", "Open file descriptors", stats.open_fds),
+        ("process_open_fds", "Open file descriptors", usage.open_fds),
+        ("os_fd_used", "Open file descriptors", usage.open_fds),
         ("process_max_fds", "Limit on open file descriptors", stats.max_fds),
         ("os_fd_limit", "Limit on open file descriptors", stats.max_fds),
     ];

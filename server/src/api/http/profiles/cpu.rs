@@ -7,14 +7,13 @@ use kvorum_profile::{Frame, Kind, Profile};
 use pprof::{Frames, ProfilerGuardBuilder, Report};
 use tokio::task::spawn_blocking;
 
+use crate::platform::UNPROFILED_LIBRARIES;
+
 const SAMPLES_PER_SECOND: i32 = 100;
 const PERIOD_NANOS: u32 = 1_000_000_000 / SAMPLES_PER_SECOND as u32;
 
 const SAMPLES: Kind = Kind { name: "samples", unit: "count" };
 const CPU: Kind = Kind { name: "cpu", unit: "nanoseconds" };
-
-/// Libraries in which no call stack is taken: it could need a lock that the interrupted thread holds, or has no tables.
-const SKIPPED: [&str; 3] = ["libgcc", "ld-linux", "vdso"];
 
 /// The reason why there is no CPU profile.
 #[derive(Debug, thiserror::Error)]
@@ -29,8 +28,10 @@ pub(super) enum CpuError {
 
 /// Measures for `duration` and returns a pprof file. Dropping the future ends the measurement.
 pub(super) async fn profile(duration: Duration, unix_nanos: i64) -> Result<Vec<u8>, CpuError> {
-    let started =
-        ProfilerGuardBuilder::default().frequency(SAMPLES_PER_SECOND).blocklist(&SKIPPED).build();
+    let started = ProfilerGuardBuilder::default()
+        .frequency(SAMPLES_PER_SECOND)
+        .blocklist(UNPROFILED_LIBRARIES)
+        .build();
     let profiler = started.map_err(|error| match error {
         pprof::Error::Running => CpuError::Busy,
         error => CpuError::Profiler(error),

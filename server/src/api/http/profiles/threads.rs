@@ -1,27 +1,18 @@
 //! The threads of this process with their states, from the system.
 
 use std::fmt::Write;
-use std::fs;
 use std::time::Duration;
 
 use kvorum_profile::{Frame, Kind, Profile};
 
-const THREADS: Kind = Kind { name: "threads", unit: "count" };
-/// Linux reports CPU times in hundredths of a second.
-const TICKS_PER_SECOND: f64 = 100.0;
+use crate::platform::{self, Thread};
 
-#[derive(Debug, PartialEq)]
-struct Thread {
-    id: u32,
-    name: String,
-    state: &'static str,
-    cpu_seconds: f64,
-}
+const THREADS: Kind = Kind { name: "threads", unit: "count" };
 
 /// A pprof file with one sample for each thread.
 pub(super) fn profile(unix_nanos: i64) -> Vec<u8> {
     let mut profile = Profile::new(&[THREADS], (THREADS, 1));
-    for Thread { name, state, .. } in threads() {
+    for Thread { name, state, .. } in platform::threads().unwrap_or_default() {
         let frame = |name| Frame::Function { name, file: String::new(), line: 0 };
         profile.add_sample([frame(state.to_owned()), frame(name)], &[1]);
     }
@@ -30,40 +21,15 @@ pub(super) fn profile(unix_nanos: i64) -> Vec<u8> {
 
 /// The threads as text, a line each.
 pub(super) fn text() -> String {
+    let Some(threads) = platform::threads() else {
+        return "unknown: this system does not list the threads of a process\n".to_owned();
+    };
     let mut text = format!("{:>8}  {:<16}{:<10}{:>10}\n", "ID", "THREAD", "STATE", "CPU");
-    for Thread { id, name, state, cpu_seconds } in threads() {
+    for Thread { id, name, state, cpu_seconds } in threads {
         // Writing to a string does not fail.
         _ = writeln!(text, "{id:>8}  {name:<16}{state:<10}{cpu_seconds:>8.2} s");
     }
     text
-}
-
-/// All threads by id. One that ends meanwhile is left out.
-fn threads() -> Vec<Thread> {
-    let entries = fs::read_dir("/proc/self/task").into_iter().flatten().flatten();
-    let stats = entries.filter_map(|entry| fs::read_to_string(entry.path().join("stat")).ok());
-    let mut threads: Vec<Thread> = stats.filter_map(|stat| parse(&stat)).collect();
-    threads.sort_unstable_by_key(|thread| thread.id);
-    threads
-}
-
-/// Parses `ID (NAME) STATE ...`. The name may contain anything.
-fn parse(stat: &str) -> Option<Thread> {
-    let (before, rest) = stat.rsplit_once(") ")?;
-    let (id, name) = before.split_once(" (")?;
-    let mut fields = rest.split_whitespace();
-    let state = match fields.next()? {
-        "R" => "running",
-        "S" => "waiting",
-        "D" => "disk",
-        "T" | "t" => "stopped",
-        _ => "other",
-    };
-    // User and system time are fields 14 and 15; the state is field 3.
-    let mut ticks = fields.skip(14 - 4).map_while(|field| field.parse::<u64>().ok());
-    let ticks = ticks.next()? + ticks.next()?;
-    let cpu_seconds = ticks as f64 / TICKS_PER_SECOND;
-    Some(Thread { id: id.parse().ok()?, name: name.to_owned(), state, cpu_seconds })
 }
 
 #[cfg(test)]
@@ -71,15 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_of_the_system_is_parsed() {
-        let stat = "17 (a) (b c) S 1 17 17 0 -1 4194304 9 0 0 0 250 50 0 0 20 0 5 0 9 0 0";
-        let name = "a) (b c".to_owned();
-        let wanted = Thread { id: 17, name, state: "waiting", cpu_seconds: 3.0 };
-        assert_eq!(parse(stat), Some(wanted));
-        assert_eq!(parse("17 (a) S 1"), None);
-    }
-
-    #[test]
+    #[cfg_attr(feature = "portable", ignore = "needs a system that lists threads")]
     fn this_thread_runs() {
         let worker = std::thread::Builder::new().name("busy-bee".to_owned());
         let listed = worker.spawn(text).unwrap().join().unwrap();

@@ -1,0 +1,15 @@
+//! The calls and files that only Linux has: `/proc`, control groups, abstract sockets.
+
+mod calls;
+mod cores;
+mod machine;
+mod process;
+mod threads;
+
+pub(crate) use self::calls::{
+    DirAlias, UNPROFILED_LIBRARIES, abstract_address, descriptors_max, lock_memory, own_executable,
+};
+pub(crate) use self::cores::process_has_spare_cores;
+pub(crate) use self::machine::Machine;
+pub(crate) use self::process::process_usage;
+pub(crate) use self::threads::threads;

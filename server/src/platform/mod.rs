@@ -1,0 +1,52 @@
+//! The calls and files that differ between systems. `linux` and `portable` have the same items; the feature `portable`
+//! selects the latter on Linux too. A value that a system does not report is `None`.
+//!
+//! | item | Linux | portable |
+//! |---|---|---|
+//! | `Machine`, `process_usage`, `threads` | `/proc`, control groups | `sysctl` and libproc on macOS; no network counters |
+//! | `DirAlias` | `/proc/self/fd` | a symbolic link in a temporary directory |
+//! | `process_has_spare_cores` | affinity and CPU quota | false |
+//! | `lock_memory`, `abstract_address` | `mlockall`, abstract sockets | `Unsupported` |
+//!
+//! It uses no other folder, and all may use it.
+
+#[cfg(target_os = "linux")]
+#[cfg_attr(feature = "portable", allow(dead_code, unused_imports, reason = "the twin is in use"))]
+mod linux;
+#[cfg(target_os = "macos")]
+mod macos;
+#[cfg_attr(
+    all(target_os = "linux", not(feature = "portable")),
+    allow(dead_code, reason = "the twin is in use")
+)]
+mod portable;
+#[cfg(test)]
+mod tests;
+
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
+pub(crate) use self::linux::*;
+#[cfg(not(all(target_os = "linux", not(feature = "portable"))))]
+pub(crate) use self::portable::*;
+
+/// The resources that this process uses.
+#[derive(Debug, Default)]
+pub(crate) struct ProcessUsage {
+    /// Start of the process, in seconds since 1970.
+    pub(crate) start_seconds: Option<f64>,
+    pub(crate) resident_bytes: Option<u64>,
+    pub(crate) virtual_bytes: Option<u64>,
+    /// Traffic of the process's network namespace.
+    pub(crate) received_bytes: Option<u64>,
+    pub(crate) sent_bytes: Option<u64>,
+    pub(crate) open_fds: Option<u64>,
+    pub(crate) threads: Option<u64>,
+}
+
+/// A thread of this process.
+#[derive(Debug, PartialEq)]
+pub(crate) struct Thread {
+    pub(crate) id: u32,
+    pub(crate) name: String,
+    pub(crate) state: &'static str,
+    pub(crate) cpu_seconds: f64,
+}
