@@ -15,7 +15,6 @@ use futures_util::FutureExt;
 use kvorum_consensus::FatalError::Hung;
 use kvorum_heap::Heap;
 use kvorum_policy::membership::scale_down::LEAVE_TIME_MAX;
-use rustix::mm::{MlockAllFlags, mlockall};
 use tokio::runtime;
 use tokio::time::timeout;
 use tracing::{info, warn};
@@ -135,9 +134,10 @@ fn run_member(
 fn prepare(config: &MemberConfig) -> Result<(), Failure> {
     logging::start(&config.telemetry.log)?;
     if config.resources.lock_memory {
-        // Pages are locked when they are used first. Locking all of them at once would use memory that nothing needs.
-        let flags = MlockAllFlags::CURRENT | MlockAllFlags::FUTURE | MlockAllFlags::ONFAULT;
-        mlockall(flags).map_err(|error| {
+        crate::platform::lock_memory().map_err(|error| {
+            if error.kind() == std::io::ErrorKind::Unsupported {
+                return format!("cannot keep the memory out of swap (--memory-mlock): {error}");
+            }
             format!(
                 "cannot keep the memory out of swap (--memory-mlock): {error}; raise the limit with ulimit -l or \
                  LimitMEMLOCK"

@@ -71,8 +71,8 @@ pub(crate) fn catch_if_init() -> Result<(), Failure> {
 /// of the store and every file of a backup with increments.
 pub(crate) fn raise_descriptor_limit() {
     let limit = getrlimit(Resource::Nofile);
-    let wanted =
-        limit.maximum.map_or(DESCRIPTORS_REQUESTED, |most| most.min(DESCRIPTORS_REQUESTED));
+    let limits = [limit.maximum, crate::platform::descriptors_max()];
+    let wanted = limits.into_iter().flatten().fold(DESCRIPTORS_REQUESTED, u64::min);
     if limit.current.is_none_or(|current| current >= wanted) {
         return;
     }
