@@ -10,6 +10,9 @@ const RUNTIME_SOCKETS: usize = 2;
 ///
 /// A thread that was joined is listed until the system has removed it.
 pub fn assert_none() {
+    if !cfg!(target_os = "linux") {
+        return eprintln!("leftovers are not checked: that needs /proc");
+    }
     let deadline = Instant::now() + Duration::from_secs(10);
     loop {
         let found = find();

@@ -143,6 +143,7 @@ async fn flood(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 async fn a_flood_of_lists_and_puts_is_held_at_the_limit_and_passes() {
     let mut cluster = Cluster::of(3).as_processes().start().await;
     let member = cluster.leader().await;
@@ -192,6 +193,7 @@ async fn a_flood_of_lists_and_puts_is_held_at_the_limit_and_passes() {
 
 /// Each list reads data from the disk that no other list reads: few keys with large values.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 async fn a_flood_of_lists_that_have_nothing_in_common_is_held_at_the_limit() {
     let mut cluster = Cluster::of(1).as_processes().flags([LONG_REQUEST_TIMEOUT]).start().await;
     let endpoint = cluster.endpoint(0);

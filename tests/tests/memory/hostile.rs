@@ -118,6 +118,7 @@ async fn send_all(url: &str, process: u32, token: Option<&str>, random: &mut Ran
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 async fn a_mix_of_all_calls_stays_within_the_limit_and_puts_go_on() {
     let mut random = Random::new(seed());
     let mut cluster = limited_member().await;

@@ -22,6 +22,7 @@ fn set(settings: Settings) -> SetRequest {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 async fn persisted_settings_survive_a_restart_and_some_take_effect_then() {
     let flags = ["--heap-arenas=2", "--heap-policy=latency", "--memory-soft-limit=100MiB"];
     let mut cluster = Cluster::of(1).as_processes().flags(flags).start().await;
@@ -153,7 +154,8 @@ async fn no_setting_that_is_changed_while_running_loses_a_request() {
         };
         let now = in_force(&client.heap_set(set(settings.clone())).await.unwrap());
         assert_eq!(now.dirty_decay_ms, settings.dirty_decay_ms);
-        assert_eq!(now.background_threads, settings.background_threads);
+        let has_threads = !cfg!(target_vendor = "apple");
+        assert_eq!(now.background_threads, settings.background_threads.map(|on| on && has_threads));
         client.heap_purge(None).await.unwrap();
     }
     // Resolving the symbols takes seconds on a busy machine.

@@ -52,6 +52,7 @@ async fn a_client_that_leaks_streams_is_named_and_refused_and_its_calls_go_on() 
 
 /// Regression: responses of up to 64 KiB were not charged.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 async fn a_client_that_does_not_read_is_closed_when_another_needs_its_memory() {
     let mut cluster = limited_member().await;
     let endpoint = cluster.endpoint(0);
@@ -92,6 +93,7 @@ async fn clients_that_have_not_signed_in_get_a_small_share() {
 
 /// Regression: the values in the response to a write were read and encoded at once, whatever their size.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 async fn a_write_whose_response_does_not_fit_is_answered_in_pieces() {
     let mut cluster = limited_member().await;
     let endpoint = cluster.endpoint(0);

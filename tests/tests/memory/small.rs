@@ -24,6 +24,7 @@ fn threads(process: u32, prefix: &str) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 async fn an_empty_member_of_the_small_profile_takes_little_space_and_few_threads() {
     let flags = ["--profile=small", "--heap-quiet-purge=7s"];
     let mut cluster = Cluster::of(1).as_processes().flags(flags).start().await;

@@ -192,6 +192,7 @@ async fn settings_choose_the_requests_and_hide_their_keys() {
 
 /// The disk of the log is full: `/dev/full` refuses every write.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /dev/full")]
 async fn a_full_disk_stops_no_request_and_is_counted() {
     let (cluster, _dir) = audited(|options| {
         options.file = "/dev/full".into();

@@ -43,6 +43,7 @@ fn named_backups(data_dir: &Path) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 async fn slow_clients_hold_up_nobody_and_a_third_is_refused() {
     let cluster = Cluster::of(1).start().await;
     let endpoint = cluster.endpoint(0);
@@ -104,6 +105,7 @@ async fn end_of(stream: &mut Streaming<pb::SnapshotResponse>) -> Status {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 async fn clients_that_do_not_read_lose_their_places() {
     let cluster = start_with_window(Duration::from_secs(5), 300).await;
     let endpoint = cluster.endpoint(0);
@@ -130,6 +132,7 @@ async fn clients_that_do_not_read_lose_their_places() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 async fn a_backup_that_is_read_late_needs_no_file_and_has_the_state_of_its_start() {
     let cluster = Cluster::of(1).start().await;
     let endpoint = cluster.endpoint(0);

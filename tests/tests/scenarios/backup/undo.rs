@@ -151,6 +151,7 @@ async fn a_key_that_is_skipped_for_its_lease_gives_exit_code_1() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /dev/full")]
 async fn an_undo_finishes_its_writes_whatever_happens_to_its_output() {
     let cluster = Cluster::of(1).in_memory().start().await;
     let endpoint = cluster.endpoint(0);

@@ -39,8 +39,8 @@ async fn each_start_logs_a_connection_to_a_peer_in_etcds_words() {
     logged(&mut cluster, 1, LINE, 2).await;
 }
 
-#[cfg(target_os = "linux")]
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc and taskset")]
 async fn busy_polling_on_one_core_gives_a_warning() {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
     let cores = status.lines().find_map(|line| line.strip_prefix("Cpus_allowed_list:")).unwrap();

@@ -66,6 +66,7 @@ fn traces(dir: &Path) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 async fn a_dropped_member_leaves_no_thread_and_no_file() {
     let dir = tempfile::tempdir().unwrap();
     let server =

@@ -8,6 +8,7 @@ const OPEN_FILES_MAX: usize = 128;
 
 /// Regression test: with all descriptors taken by segments and by connections to either port, the next segment ended the member.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs prlimit")]
 async fn connections_give_way_to_segments() {
     let folder = tempfile::tempdir().unwrap();
     let [client, peer] = [Port::reserve(), Port::reserve()];

@@ -69,6 +69,7 @@ async fn a_leader_stays_elected_and_a_watch_runs_its_command() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /dev/full")]
 async fn kvorum_ends_with_the_exit_code_of_its_work() {
     let dir = tempfile::tempdir().unwrap();
     let cluster = Cluster::of(1).in_memory().start().await;

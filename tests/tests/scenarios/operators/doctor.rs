@@ -192,6 +192,7 @@ async fn a_slow_link_is_named_and_so_is_a_member_that_sends_no_report() {
 
 /// The member listens on all addresses of a network namespace of its own, which has none, and is asked by a Unix socket.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs a network namespace")]
 async fn open_ports_an_expiring_certificate_and_a_missing_location_are_named() {
     let files = Files::new();
     let (pair, path) =

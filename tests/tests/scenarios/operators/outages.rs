@@ -152,6 +152,7 @@ async fn the_limit_that_refuses_is_named_and_its_remedy_keeps_the_others() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs prlimit")]
 async fn a_member_that_has_refused_connections_is_critical() {
     let folder = tempfile::tempdir().unwrap();
     let [client, peer] = [Port::reserve(), Port::reserve()];
