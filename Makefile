@@ -19,7 +19,7 @@ help:
 
 ##@ Before a commit
 
-.PHONY: quick check fmt-check clippy test doc book reference fmt lint deny semver
+.PHONY: quick check fmt-check clippy test test-portable check-macos doc book reference fmt lint deny semver
 
 quick: PACKAGE = $(if $(filter kvorum-% base2histogram,$(C)),$(C),kvorum-$(C))
 quick: ## Formats one crate, and runs clippy and its tests (C=mvcc).
@@ -39,6 +39,13 @@ clippy:
 
 test: ## All tests, as the README says.
 	$(CARGO) test --workspace
+
+test-portable: ## Runs clippy and all tests on the code for systems other than Linux.
+	$(CARGO) clippy --workspace --all-targets --features portable --locked -- -D warnings
+	$(CARGO) test --workspace --features portable --locked --no-fail-fast
+
+check-macos: ## Runs clippy for a Mac, on any machine (needs `rustup target add aarch64-apple-darwin`).
+	.ci/check-macos
 
 doc:
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps --locked

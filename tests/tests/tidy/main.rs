@@ -1,7 +1,7 @@
 //! The house rules that a program can check, as one test over the whole tree.
 //!
 //! ```text
-//!  every .rs file --> Source (syntax, tokens, test lines) --> shape, names, text, circles, publishing
+//!  every .rs file --> Source (syntax, tokens, test lines) --> shape, names, text, platform, circles, publishing
 //!  every Cargo.toml -> Manifest ----------------------------> manifests, publishing
 //!  every text file -----------------------------------------> text, versions, links
 //!  all Sources, and the pages that quote their messages ----> logs
@@ -20,6 +20,7 @@ mod links;
 mod logs;
 mod manifests;
 mod names;
+mod platform;
 mod publishing;
 mod shape;
 mod source;
@@ -90,6 +91,7 @@ fn the_tree_is_tidy() {
     for source in &sources {
         findings.extend(shape::check(source));
         findings.extend(names::check(source));
+        findings.extend(platform::check(source));
         findings.extend(publishing::check_paths(source));
         findings.extend(text::ascii_but_in_strings(source));
         findings.extend(text::docs_name_the_thing(source));
