@@ -130,6 +130,8 @@ affinity: {}
 priorityClassName: ""
 pdb: {create: true}
 terminationGracePeriodSeconds: 300
+# A pod serves this long after its deletion, until the service sends it no new connections. Needs Kubernetes 1.30.
+stopDelaySeconds: 5
 # Changes to the probes' timing, such as {periodSeconds: 5}.
 livenessProbe: {}
 readinessProbe: {}

@@ -26,6 +26,15 @@ class Values(Case):
         one = Manifest(MINIMAL, "replicas=1").voters
         self.assertEqual({**one, "replicas": 7}, Manifest(MINIMAL, "replicas=7").voters)
 
+    def test_a_pod_serves_until_the_service_has_dropped_it(self) -> None:
+        def delay(version: str, *settings: str) -> object:
+            return Manifest(MINIMAL, f"--kube-version={version}", *settings).container.get("lifecycle")
+
+        self.assertEqual(delay("1.30.1-gke.1"), {"preStop": {"sleep": {"seconds": 5}}})
+        self.assertEqual(delay("1.34.0", "terminationGracePeriodSeconds=4"), {"preStop": {"sleep": {"seconds": 2}}})
+        self.assertIsNone(delay("1.34.0", "stopDelaySeconds=0"))
+        self.assertIsNone(delay("1.29.9"))
+
     def test_another_secret_for_joining_restarts_the_pods(self) -> None:
         other = Manifest(MINIMAL, "autopilot.secret=fedcba9876543210").voters["template"]
         self.assertNotEqual(Manifest(MINIMAL).voters["template"], other)

@@ -104,6 +104,12 @@ ports:
   - {name: client, containerPort: 2379}
   - {name: peer, containerPort: 2380}
   - {name: metrics, containerPort: 2381}
+{{- /* The image has no shell, and Kubernetes can sleep by itself from 1.30 on. */}}
+{{- $delay := min (ternary $values.stopDelaySeconds 5 (hasKey $values "stopDelaySeconds")) (div ($values.terminationGracePeriodSeconds | default 300) 2) }}
+{{- if and $delay (semverCompare ">=1.30.0-0" .root.Capabilities.KubeVersion.Version) }}
+# Until the service's rules have dropped this pod, a new connection to its address would hang.
+lifecycle: {preStop: {sleep: {seconds: {{ $delay }}}}}
+{{- end }}
 {{- range $field, $probe := include "kvorum.probes" . | fromYaml }}
 {{- $changes := get $values $field | default dict }}
 {{- if include "kvorum.notOff" $changes.enabled }}
