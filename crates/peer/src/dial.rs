@@ -18,13 +18,19 @@ pub(super) async fn dial(
     url: &ServerUrl,
     tls: &PeerTls,
 ) -> io::Result<Socket> {
+    let socket = dial_plain(from, url).await?;
+    if url.is_tls() { within_limit(tls.connect(url, socket)).await } else { Ok(socket) }
+}
+
+/// Like [`dial`], up to the TLS handshake.
+pub(super) async fn dial_plain(from: Option<IpAddr>, url: &ServerUrl) -> io::Result<Socket> {
     let addresses = within_limit(resolve(url.address())).await?;
     let connect = |address| within_limit(Socket::connect_from(from, address));
     let attempts: Vec<_> = addresses.iter().map(connect).collect();
     let socket = first_success(attempts, |_| false).await?;
     socket.set_nodelay()?;
     socket.set_liveness(DEAD_TIME_MAX)?;
-    if url.is_tls() { within_limit(tls.connect(url, socket)).await } else { Ok(socket) }
+    Ok(socket)
 }
 
 /// Resolves a host name.

@@ -40,6 +40,7 @@ mod join;
 mod lobby;
 mod pipe;
 mod tls;
+mod tls_trial;
 mod transport;
 
 pub mod clock;

@@ -65,6 +65,11 @@ impl PeerTls {
         }
     }
 
+    /// The certificates for calls.
+    pub(super) fn files(&self) -> Option<&Tls> {
+        self.tls.as_deref()
+    }
+
     /// Performs the handshake with the member at `url`. The caller limits the time.
     pub(super) async fn connect(&self, url: &ServerUrl, socket: Socket) -> io::Result<Socket> {
         let Some(tls) = &self.tls else {

@@ -24,6 +24,7 @@ use super::tls::PeerTls;
 use crate::cuts::PeerCuts;
 use crate::discovery::ask_to_join;
 use crate::join::JoinCredentials;
+use crate::tls_trial;
 use crate::traffic::{PEERS_MAX, Traffic};
 use crate::url::ServerUrl;
 
@@ -158,6 +159,11 @@ impl Transport for PeerTransport {
 
     fn tls_mode(&self) -> TlsMode {
         self.tls.mode()
+    }
+
+    async fn find_tls_fault(&self, url: &str, is_own: bool) -> Option<String> {
+        let url = url.parse().ok()?;
+        tls_trial::find_fault(self.local_address, &url, self.tls.files()?, &self.pool, is_own).await
     }
 
     async fn connect(

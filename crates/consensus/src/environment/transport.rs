@@ -99,6 +99,16 @@ pub trait Transport: Send + Sync + 'static {
         TlsMode::Allowed
     }
 
+    /// Calls `url` with TLS, and returns the reason if a certificate is refused. A port that is closed or plain gives none. With
+    /// `is_own` only the callee's certificate is judged, since a member's call to itself comes from an unusual address.
+    fn find_tls_fault(
+        &self,
+        _url: &str,
+        _is_own: bool,
+    ) -> impl Future<Output = Option<String>> + Send {
+        async { None }
+    }
+
     /// Connects to `to` at one of `peer_urls`, which may have changed since the last call, and finishes the handshake.
     /// `to` is this member's own id when it looks for another run of itself.
     ///

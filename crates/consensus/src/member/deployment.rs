@@ -18,9 +18,9 @@ impl<E: Environment> Member<E> {
         self.inner.pilot.set_orchestrator(orchestrator);
     }
 
-    /// True if this member accepts peers only with TLS, and its autopilot has not listed it with an `https` URL yet.
-    pub fn awaits_tls(&self) -> bool {
-        self.inner.pilot.awaits_tls()
+    /// The reason why this member is not ready while it switches to TLS, with the next step.
+    pub fn tls_wait(&self) -> Option<String> {
+        self.inner.pilot.tls_wait().map(|wait| wait.to_string())
     }
 
     /// Waits for this member's removal if its orchestrator will not start it again; it then ends with

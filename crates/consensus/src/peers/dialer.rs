@@ -110,6 +110,15 @@ impl<T: Transport> Dialer<T> {
         self.transport.tls_mode()
     }
 
+    /// [`Transport::find_tls_fault`], with a time limit.
+    pub(crate) async fn find_tls_fault<R: Runtime>(
+        &self,
+        url: &str,
+        is_own: bool,
+    ) -> Option<String> {
+        R::timeout(self.timeout, Box::pin(self.transport.find_tls_fault(url, is_own))).await.ok()?
+    }
+
     /// Makes all attempts to get a connection fail, until [`Dialer::allow_calls`].
     pub(crate) fn forbid_calls(&self) {
         self.is_quiet.store(true, Ordering::Release);

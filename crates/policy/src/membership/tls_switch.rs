@@ -10,8 +10,12 @@
 //! | 2 | [`TlsMode::Allowed`] | both | `https` |
 //! | 3 | [`TlsMode::Required`] | TLS | `https` |
 //!
-//! The autopilot lists the URLs that a member advertises, but waits while a peer could not call them. A member that has skipped
-//! from step 0 to step 3 is not ready meanwhile, which halts a rolling update before the other members lose their clients.
+//! Open connections hide a mistake until the last member has restarted, and then no quorum is left to take it back. So the autopilot
+//! lists a member's `https` URLs only after a trial, and the member is not ready before ([`Wait`]). That halts a rolling update.
+
+use std::fmt;
+
+use kvorum_types::MemberId;
 
 /// The use of TLS between one member and its peers.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -34,9 +38,62 @@ pub fn switches_on(listed: &[String], advertised: &[String]) -> bool {
     needs_tls(advertised) && !needs_tls(listed)
 }
 
-/// True if a member with autopilot refuses the plain connections that its listed URLs ask for.
-pub fn awaits_tls(mode: TlsMode, listed: &[String], advertised: &[String]) -> bool {
-    mode == TlsMode::Required && needs_tls(advertised) && !listed.iter().any(|url| is_tls(url))
+/// The reason why a member is not listed with the `https` URLs that it advertises.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub enum Wait {
+    /// The autopilot has found no obstacle yet.
+    Pending,
+    /// This peer has no TLS files.
+    PeerLacksTls(MemberId),
+    /// A certificate was refused in a trial connection.
+    Certificate {
+        /// The URL that was called.
+        url: String,
+        /// The error of the handshake.
+        reason: String,
+    },
+    /// It has no autopilot, and refuses the plain connections that its listed URLs ask for.
+    NotUpdated,
+}
+
+impl fmt::Display for Wait {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("its https peer URLs are not listed yet")?;
+        match self {
+            Wait::Pending => Ok(()),
+            Wait::PeerLacksTls(peer) => {
+                write!(
+                    f,
+                    ": member {peer} has no TLS files; let all members listen on both http and https first"
+                )
+            }
+            Wait::Certificate { url, reason } => {
+                write!(f, ": a call to {url} fails: {reason}; correct the certificate files")
+            }
+            Wait::NotUpdated => f.write_str(": run `kvorumctl member update` with them"),
+        }
+    }
+}
+
+/// The reason why a member is not ready, if it has one. `autopilot` is the result of the last trial; `None` without autopilot.
+pub fn wait(
+    mode: TlsMode,
+    listed: &[String],
+    advertised: &[String],
+    autopilot: Option<Wait>,
+) -> Option<Wait> {
+    let is_unreachable = mode == TlsMode::Required && !listed.iter().any(|url| is_tls(url));
+    autopilot
+        .or(is_unreachable.then_some(Wait::NotUpdated))
+        .filter(|_| switches_on(listed, advertised))
+}
+
+/// The URL at which a member that is listed with this one would accept TLS. `None` for a Unix socket, which cannot serve both.
+pub fn with_tls(url: &str) -> Option<String> {
+    match url.strip_prefix("http://") {
+        Some(address) => Some(format!("https://{address}")),
+        None => is_tls(url).then(|| url.to_owned()),
+    }
 }
 
 /// The URLs at which to call a member, of these in their order of preference. A member that requires TLS never falls back from TLS to
@@ -86,17 +143,20 @@ mod tests {
     }
 
     #[test]
-    fn a_member_waits_only_if_it_refuses_all_its_listed_urls() {
-        for (mode, listed, advertised, waits) in [
-            (TlsMode::Required, "http://a:1", "https://a:1", true),
-            (TlsMode::Allowed, "http://a:1", "https://a:1", false),
-            (TlsMode::Required, "https://a:1", "https://b:1", false),
-            (TlsMode::Required, "http://a:1 https://a:2", "https://a:2", false),
+    fn a_member_waits_for_its_autopilot_or_if_it_refuses_all_its_listed_urls() {
+        use TlsMode::{Allowed, Required};
+        let pending = || Some(Wait::Pending);
+        for (mode, listed, advertised, autopilot, expected) in [
+            (Allowed, "http://a:1", "https://a:1", pending(), pending()),
+            (Required, "https://a:1", "https://b:1", pending(), None),
+            (Required, "http://a:1", "https://a:1", None, Some(Wait::NotUpdated)),
+            (Allowed, "http://a:1", "https://a:1", None, None),
+            (Required, "http://a:1 https://a:2", "https://a:2", None, None),
             // A proxy adds TLS in front of it.
-            (TlsMode::Required, "http://a:1", "http://a:1", false),
+            (Required, "http://a:1", "http://a:1", None, None),
         ] {
-            let found = awaits_tls(mode, &urls(listed), &urls(advertised));
-            assert_eq!(found, waits, "{mode:?} {listed} {advertised}");
+            let found = wait(mode, &urls(listed), &urls(advertised), autopilot);
+            assert_eq!(found, expected, "{mode:?} {listed} {advertised}");
         }
     }
 

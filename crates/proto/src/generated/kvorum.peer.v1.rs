@@ -86,9 +86,9 @@ pub struct Report {
     /// It has no TLS files for peers.
     #[prost(bool, tag = "29")]
     pub lacks_tls: bool,
-    /// It accepts peers only with TLS, and its autopilot has not listed it with an `https` URL yet.
-    #[prost(bool, tag = "30")]
-    pub awaits_tls: bool,
+    /// The reason why it is not listed with the `https` peer URLs that it advertises, with the next step.
+    #[prost(string, optional, tag = "30")]
+    pub tls_wait: ::core::option::Option<::prost::alloc::string::String>,
     /// The password in its `--root-password-file` is not root's.
     #[prost(bool, tag = "31")]
     pub root_password_differs: bool,

@@ -16,9 +16,6 @@ use crate::api::errors::CallError;
 use crate::api::grpc::{Context, ReplyBody};
 use crate::api::relay::is_migration_alarm;
 
-const AWAITS_TLS: &str = "this member accepts peers only with TLS, and is listed with http until all members have TLS files; \
-                          if that lasts, let all listen on both http and https first";
-
 /// A health check.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Check {
@@ -58,8 +55,8 @@ impl Check {
             Check::LinearizableRead if is_cut_off(context) => {
                 Err(text(EtcdError::NoLeader.into()) + quorum_advice(context))
             }
-            // Halts a rolling update that has skipped a step, while the other members still serve their clients.
-            Check::LinearizableRead if context.member.awaits_tls() => Err(AWAITS_TLS.to_owned()),
+            // Halts a rolling update with a mistake, while the other members are still a quorum.
+            Check::LinearizableRead if let Some(reason) = context.member.tls_wait() => Err(reason),
             Check::LinearizableRead if context.awaits_auth() => {
                 Err("authentication is not enabled yet".to_owned())
             }

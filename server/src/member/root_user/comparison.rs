@@ -32,17 +32,26 @@ impl RootUser {
         let passwords = &self.authenticator.passwords;
         let differs = match &inputs.hash {
             Some(hash) => !passwords.matches(inputs.password.clone(), hash.reveal()).await,
-            None => true,
+            None => false,
         };
-        if differs && inputs.hash.is_some() && self.reset_at == Some(state.revision()) {
+        if differs && self.reset_at == Some(state.revision()) {
             return self.reset().await;
         }
-        // A number that is too high must not reset the password on some later day.
-        let reset_at = self.reset_at.take();
-        if differs {
+        let auth_revision = state.revision();
+        if let Some(reset_at) = self.reset_at.take().filter(|it| *it > auth_revision) {
             warn!(
-                auth_revision = state.revision(),
+                auth_revision,
                 reset_at,
+                "--reset-root-password is above the auth revision; correct or remove it, or a later start may reset the password"
+            );
+        }
+        if inputs.hash.is_none() {
+            warn!(
+                "root was added without a password, so that in --root-password-file has no effect; use a certificate for root"
+            );
+        } else if differs {
+            warn!(
+                auth_revision,
                 "root's password is not that in --root-password-file; run `kvorumctl user passwd root`, correct the file, or \
                  restart with this auth revision in --reset-root-password"
             );

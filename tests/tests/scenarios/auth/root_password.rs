@@ -78,10 +78,10 @@ async fn a_changed_file_is_reported_and_a_lost_password_is_reset_once() {
     std::fs::write(&file, "new\n").unwrap();
     await_finding(&cluster, "lost", true).await;
 
-    // A number that is too high has no effect, also when the revision reaches it.
+    // A number that is too high has no effect in this run, also when the revision reaches it.
     let revision = auth_revision(&cluster) + 1;
     restart_with_reset(&mut cluster, 1, revision).await;
-    logged(cluster.process(1), &["root's password is not", &format!("reset_at={revision}")]).await;
+    logged(cluster.process(1), &["--reset-root-password is above"]).await;
     assert_eq!(control(&cluster, 0, "--user root:lost role add app").0, 0);
     assert_eq!(auth_revision(&cluster), revision);
     await_finding(&cluster, "lost", true).await;
@@ -93,8 +93,11 @@ async fn a_changed_file_is_reported_and_a_lost_password_is_reset_once() {
     // The flag may stay.
     std::fs::write(&file, "later").unwrap();
     restart_with_reset(&mut cluster, 2, revision).await;
-    logged(cluster.process(2), &["root's password is not", &format!("reset_at={revision}")]).await;
-    await_finding(&cluster, "new", true).await;
+    eventually("the comparison of each member", async || {
+        let (_, found, _) = control(&cluster, 0, "--user root:new doctor");
+        if found.contains("--root-password-file of m0, m1, m2") { Ok(()) } else { Err(found) }
+    })
+    .await;
     assert_eq!(auth_revision(&cluster), revision + 1);
 }
 

@@ -9,7 +9,7 @@ use kvorum_tls::Purpose;
 use crate::deployments::node::get;
 use crate::tls::files::Files;
 use crate::tls::load::Load;
-use crate::tls::member::{Place, client, endpoints, initial_cluster, logged, peer_flags, places};
+use crate::tls::member::{Place, client, endpoints, initial_cluster, peer_flags, places};
 
 /// The steps of `docs/operate/tls.md`.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -128,6 +128,18 @@ impl Members {
         .await
     }
 
+    async fn update_url(&self, member: usize) {
+        let place = &self.places[member];
+        let asking = self.client("https");
+        let listed =
+            eventually("the members", async || asking.member_list(true).await).await.members;
+        let id = listed.iter().find(|it| it.name == place.name).unwrap().id;
+        eventually("the new URL", async || {
+            asking.member_update(id, vec![place.peer_url("https")]).await
+        })
+        .await;
+    }
+
     /// Moves the clients to another scheme. None of their writes may have failed.
     async fn move_clients(&self, load: Load, from: &str, to: &str) -> Load {
         self.finish(load, from).await;
@@ -165,13 +177,17 @@ async fn without_autopilot_tls_is_switched_on_without_a_failed_write() {
     let load = Load::start(|| members.client("http"));
     members.roll(Step::Allow, &load).await;
     let load = members.move_clients(load, "http", "https").await;
-    let asking = members.client("https");
-    for listed in asking.member_list(true).await.unwrap().members {
-        let urls = vec![listed.peer_ur_ls[0].replace("http:", "https:")];
-        eventually("the new URL", async || asking.member_update(listed.id, urls.clone()).await)
-            .await;
+    for member in 0..2 {
+        members.update_url(member).await;
+        members.restart(member, Step::Require);
+        members.await_readyz(member, 200, "").await;
+        load.progress().await;
     }
-    members.roll(Step::Require, &load).await;
+    // The operator forgets the update.
+    members.restart(2, Step::Require);
+    members.await_readyz(2, 503, "run `kvorumctl member update`").await;
+    members.update_url(2).await;
+    members.await_readyz(2, 200, "").await;
     members.await_listed("https").await;
     members.finish(load, "https").await;
 }
@@ -181,13 +197,11 @@ async fn a_member_that_skips_the_steps_is_not_ready_until_its_peers_can_call_it(
     let mut members = Members::start(true).await;
     let ids = members.await_listed("http").await;
     members.restart(2, Step::Require);
-    members.await_readyz(2, 503, "accepts peers only with TLS").await;
-    logged(&members.running[2], &["not listing this member's https"]).await;
+    members.await_readyz(2, 503, "has no TLS files").await;
     let asking = members.client("https");
     eventually("the doctor's finding", async || {
         let findings = asking.diagnose().await.map_err(|it| it.to_string())?.findings;
-        let expected = "m3 must be called with TLS, and m1, m2 cannot do that";
-        if findings.iter().any(|it| it.evidence == expected) {
+        if findings.iter().any(|it| it.kind == "tls-switch-stalled") {
             Ok(())
         } else {
             Err(format!("{findings:?}"))
@@ -198,11 +212,32 @@ async fn a_member_that_skips_the_steps_is_not_ready_until_its_peers_can_call_it(
     plain.put("key", "value").await.unwrap();
 
     for member in 0..2 {
-        members.restart(member, Step::Prefer);
+        members.restart(member, Step::Allow);
         members.await_readyz(member, 200, "").await;
     }
     members.await_readyz(2, 200, "").await;
-    assert_eq!(members.await_listed("https").await, ids);
+    let listed = plain.member_list(true).await.unwrap().members;
+    assert_eq!(Vec::from_iter(listed.iter().map(|it| it.id)), ids);
+    assert!(
+        listed.iter().any(|it| it.peer_ur_ls == [members.places[2].peer_url("https")]),
+        "{listed:?}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wrong_certificate_halts_the_switch_at_the_first_member() {
+    let mut members = Members::start(true).await;
+    members.files.issue("member", "127.0.0.2", Purpose::Both, -1, 1);
+    let load = Load::start(|| members.client("http"));
+    members.roll(Step::Allow, &load).await;
+    members.restart(0, Step::Prefer);
+    members.await_readyz(0, 503, "its certificate has the wrong name").await;
+    members.files.valid("member", Purpose::Server);
+    members.await_readyz(0, 503, "does not admit this member's certificate").await;
+    members.await_listed("http").await;
+    members.files.valid("member", Purpose::Both);
+    members.await_readyz(0, 200, "").await;
+    members.finish(load, "http").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use kvorum_policy::membership::tls_switch::Wait;
 use kvorum_types::Incarnation;
 use kvorum_wal::Log;
 use tokio::sync::watch;
@@ -74,6 +75,7 @@ pub(super) fn assemble<E: Environment>(
         reads: reads.clone(),
         changes: changes.clone(),
         known_urls: parts.known_urls.clone(),
+        tls_trial: Wait::Pending.into(),
         scale: Default::default(),
         turn: Default::default(),
     });

@@ -5,7 +5,8 @@
 
 use std::sync::Arc;
 
-use kvorum_policy::membership::{are_same_urls, tls_switch};
+use kvorum_policy::membership::are_same_urls;
+use kvorum_policy::membership::tls_switch::{self, Wait};
 
 use super::Pilot;
 use crate::environment::{Autopilot, Decision, Environment};
@@ -22,18 +23,22 @@ impl<E: Environment> Pilot<E> {
                 continue;
             }
             let Some(listed) = old_urls() else { continue };
-            if !tls_switch::switches_on(&listed, advertised) || self.can_peers_use_tls().await {
+            if !tls_switch::switches_on(&listed, advertised) || self.try_tls(advertised).await {
                 self.update_urls(&listed, advertised).await;
             }
         }
     }
 
-    /// True if this member accepts only TLS, and is still listed without it.
-    pub(crate) fn awaits_tls(&self) -> bool {
-        let urls = self.raft.settings.autopilot.as_ref().zip(self.listed_urls());
-        urls.is_some_and(|(autopilot, listed)| {
-            tls_switch::awaits_tls(self.peers.dialer.tls_mode(), &listed, &autopilot.peer_urls)
-        })
+    /// The reason why this member is not listed with the `https` URLs that it advertises, if that keeps it from being ready.
+    pub(crate) fn tls_wait(&self) -> Option<Wait> {
+        let settings = &self.raft.settings;
+        let trial = settings.autopilot.as_ref().map(|_| self.tls_trial.lock().clone());
+        tls_switch::wait(
+            self.peers.dialer.tls_mode(),
+            &self.listed_urls()?,
+            settings.own_urls(),
+            trial,
+        )
     }
 
     fn listed_urls(&self) -> Option<Vec<String>> {
@@ -41,22 +46,33 @@ impl<E: Environment> Pilot<E> {
         members.iter().find(|it| self.raft.is_me(it.id)).map(|own| own.peer_urls.clone())
     }
 
-    /// False if a peer answers that it has no TLS files. One that is down holds nothing up: when it returns, the others offer it
-    /// connections.
-    async fn can_peers_use_tls(&self) -> bool {
-        let replies = self.health.probe_all(self.health.others().into_iter(), self.raft.id).await;
-        let Some((peer, _)) = replies.iter().find(|(_, reply)| reply.lacks_tls) else {
-            return true;
-        };
-        if let Some(suppressed) = self.raft.may_warn("a peer lacks TLS") {
-            tracing::warn!(
-                %peer,
-                suppressed,
-                "autopilot: not listing this member's https peer URLs yet: a peer cannot call them; give every member \
-                 --peer-cert-file, --peer-key-file and --peer-trusted-ca-file"
-            );
+    /// Tries TLS, and records the result. True if there is no obstacle.
+    async fn try_tls(&self, advertised: &[String]) -> bool {
+        let obstacle = self.find_obstacle(advertised).await;
+        *self.tls_trial.lock() = obstacle.clone().unwrap_or(Wait::Pending);
+        let Some(reason) = obstacle else { return true };
+        if let Some(suppressed) = self.raft.may_warn("TLS trial") {
+            tracing::warn!(%reason, suppressed, "autopilot: this member cannot switch to TLS yet, and is not ready; see the reason");
         }
         false
+    }
+
+    /// A peer that is down is no obstacle: if it returns without TLS files, the others offer it connections.
+    async fn find_obstacle(&self, advertised: &[String]) -> Option<Wait> {
+        let replies = self.health.probe_all(self.health.others().into_iter(), self.raft.id).await;
+        if let Some((peer, _)) = replies.iter().find(|(_, reply)| reply.lacks_tls) {
+            return Some(Wait::PeerLacksTls(*peer));
+        }
+        let of_peers = replies.iter().flat_map(|(peer, _)| self.peers.addresses.of(*peer));
+        let of_peers: Vec<String> = of_peers.filter_map(|url| tls_switch::with_tls(&url)).collect();
+        for url in advertised.iter().chain(&of_peers) {
+            let is_own = advertised.contains(url);
+            if let Some(reason) = self.peers.dialer.find_tls_fault::<E::Runtime>(url, is_own).await
+            {
+                return Some(Wait::Certificate { url: url.clone(), reason });
+            }
+        }
+        None
     }
 
     async fn update_urls(&self, listed: &[String], advertised: &[String]) {

@@ -22,6 +22,9 @@ mod scale_down;
 
 use std::sync::{Arc, OnceLock};
 
+use kvorum_policy::membership::tls_switch::Wait;
+use parking_lot::Mutex;
+
 use self::known_urls::KnownUrls;
 use self::orchestrator::ScaleReader;
 use super::Changes;
@@ -43,6 +46,8 @@ pub(crate) struct Pilot<E: Environment> {
     pub(crate) known_urls: Arc<KnownUrls>,
     /// Set if an orchestrator runs this member.
     pub(crate) scale: OnceLock<ScaleReader>,
+    /// The result of the last trial of TLS.
+    pub(crate) tls_trial: Mutex<Wait>,
     /// Held from the checks of a leader's decision until it is applied.
     pub(crate) turn: tokio::sync::Mutex<()>,
 }

@@ -23,23 +23,24 @@ pub(crate) fn check(facts: &Facts, findings: &mut Findings) {
 }
 
 fn check_tls_switch(facts: &Facts, findings: &mut Findings) {
-    let (plain, others): (Vec<_>, Vec<_>) =
-        facts.members.iter().partition(|member| member.report().is_some_and(|it| it.lacks_tls));
-    let is_tls_only = |member: &&Member| {
-        needs_tls(&member.listed.peer_urls) || member.report().is_some_and(|it| it.awaits_tls)
-    };
-    let tls_only: Vec<_> = others.into_iter().filter(is_tls_only).collect();
-    if plain.is_empty() || tls_only.is_empty() {
-        return;
+    let remedy = "restart the members that are ahead with the flags of the step before, or complete that step on the others: see From \
+                  http to https in docs/operate/tls.md";
+    for (member, report) in facts.reports() {
+        if let Some(reason) = &report.tls_wait {
+            findings.add(Warning, "tls-switch-stalled", Some(member), reason.clone(), remedy);
+        }
     }
-    let evidence = format!(
-        "{} must be called with TLS, and {} cannot do that",
-        names(tls_only.into_iter()),
-        names(plain.into_iter())
-    );
-    let remedy = "give all members TLS files, and let them listen on both http and https: see From http to https in \
-                  docs/operate/tls.md. In Helm that is tls.mode=allow";
-    findings.add(Warning, "tls-switch-stalled", None, evidence, remedy);
+    let (plain, mut tls_only): (Vec<_>, Vec<_>) =
+        facts.members.iter().partition(|member| member.report().is_some_and(|it| it.lacks_tls));
+    tls_only.retain(|member| needs_tls(&member.listed.peer_urls));
+    if !plain.is_empty() && !tls_only.is_empty() {
+        let evidence = format!(
+            "{} must be called with TLS, and {} cannot do that",
+            names(tls_only.into_iter()),
+            names(plain.into_iter())
+        );
+        findings.add(Warning, "tls-switch-stalled", None, evidence, remedy);
+    }
 }
 
 fn check_root_password(facts: &Facts, findings: &mut Findings) {

@@ -43,8 +43,8 @@ impl GuardedMember {
         self.0.doubt()
     }
 
-    pub(crate) fn awaits_tls(&self) -> bool {
-        self.0.awaits_tls()
+    pub(crate) fn tls_wait(&self) -> Option<String> {
+        self.0.tls_wait()
     }
 
     pub(crate) fn voters(&self) -> Vec<BTreeSet<MemberId>> {
