@@ -34,3 +34,4 @@ pub mod hashes;
 pub mod leadership;
 pub mod membership;
 pub mod migration;
+mod quorum;

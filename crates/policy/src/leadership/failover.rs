@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use kvorum_types::{MemberId, Position};
 
 use super::Rank;
-use crate::membership::is_quorum;
+use crate::quorum::is_quorum;
 
 /// A voter that has lost the leader.
 #[derive(Clone, Copy, Debug)]

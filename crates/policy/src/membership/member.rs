@@ -30,14 +30,6 @@ pub struct Downtime {
     pub has_answered: bool,
 }
 
-/// True if the voters for which `counts` holds are a majority.
-pub fn is_quorum<'a>(
-    voters: impl IntoIterator<Item = &'a MemberId> + Copy,
-    counts: impl Fn(MemberId) -> bool,
-) -> bool {
-    voters.into_iter().filter(|id| counts(**id)).count() > voters.into_iter().count() / 2
-}
-
 /// True if two lists have the same URLs, in any order.
 pub fn are_same_urls(these: &[String], those: &[String]) -> bool {
     these.iter().all(|url| those.contains(url)) && those.iter().all(|url| these.contains(url))

@@ -30,4 +30,5 @@ pub mod scale_down;
 pub mod tls_switch;
 pub mod voter_count;
 
-pub use self::member::{Downtime, Member, are_same_urls, is_quorum};
+pub use self::member::{Downtime, Member, are_same_urls};
+pub use crate::quorum::is_quorum;

@@ -38,7 +38,7 @@ impl Scale {
         !self.ordinals.is_empty() && ordinal.is_some_and(|it| it >= self.ordinals.end)
     }
 
-    /// The same for a listed member. One that has not started has no name yet, but its host has the name of its pod.
+    /// True if a listed member is surplus. One that has not started has no name yet, but its host has the name of its pod.
     fn is_surplus_member(&self, member: &Member) -> bool {
         let host = member
             .peer_urls

@@ -17,7 +17,7 @@ const REQUEST_TIME_MAX: Duration = Duration::from_secs(3);
 /// The interval at which each member checks that it can read the scale, so that the doctor warns before it is needed.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The same after an error. A new pod may start before its permissions or its network are in place.
+/// The interval of that check after an error. A new pod may start before its permissions or its network are in place.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The system that starts and stops numbered members, such as a StatefulSet of Kubernetes.
