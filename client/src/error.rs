@@ -238,7 +238,7 @@ impl From<Status> for Error {
     }
 }
 
-/// True if the request certainly never left the client, because no connection could be made.
+/// True if the request certainly had no effect, because no connection could be made, or a server that shuts down has not taken it.
 pub(crate) fn was_never_sent(status: &Status) -> bool {
     status.code() == Code::Unavailable && causes(status).any(|it| it.is::<ConnectError>())
 }

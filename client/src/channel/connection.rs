@@ -17,7 +17,7 @@ use super::joined_writes::JoinedWrites;
 use super::keep_alive::{OpenCalls, keep_alive};
 use super::request::send;
 use super::response::ResponseBody;
-use super::status::broken;
+use super::status::unanswered;
 
 const AGENT: HeaderValue =
     HeaderValue::from_static(concat!("kvorum-client/", env!("CARGO_PKG_VERSION")));
@@ -113,7 +113,7 @@ impl Service<Request<Body>> for Channel {
         let call = self.calls.add();
         Box::pin(async move {
             let (response, upload) = send(sender, request).await?;
-            let response = response.await.map_err(broken)?;
+            let response = response.await.map_err(unanswered)?;
             Ok(response.map(|stream| ResponseBody::new(stream, upload, call)))
         })
     }

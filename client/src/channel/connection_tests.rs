@@ -9,6 +9,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, ReadBuf, duplex};
 use tonic::Code;
 
 use super::*;
+use crate::error::was_never_sent;
 
 const PREFACE_BYTES: usize = 24;
 
@@ -151,6 +152,20 @@ async fn a_request_of_one_message_is_one_write() {
     assert_eq!(server.until(DATA).await, (END_STREAM, b"message".to_vec()));
     assert_eq!(writes.load(Ordering::Relaxed), before + 1);
     response.abort();
+}
+
+#[tokio::test]
+async fn only_a_request_that_a_stopping_server_has_not_taken_may_be_sent_again() {
+    let (mut channel, mut server, _) = connect(None).await;
+    let taken = tokio::spawn(channel.call(request(&[b"first"], true)));
+    server.until(DATA).await;
+    let left = tokio::spawn(channel.call(request(&[b"second"], true)));
+    server.until(DATA).await;
+    let last_stream_and_no_error = [0, 0, 0, 1, 0, 0, 0, 0];
+    server.send(GO_AWAY, 0, 0, &last_stream_and_no_error).await;
+    assert!(was_never_sent(&left.await.unwrap().map(drop).unwrap_err()));
+    drop(server);
+    assert!(!was_never_sent(&taken.await.unwrap().map(drop).unwrap_err()));
 }
 
 #[tokio::test]

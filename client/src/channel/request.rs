@@ -17,7 +17,7 @@ use tokio::task::AbortHandle;
 use tonic::Status;
 use tonic::body::Body;
 
-use super::status::{broken, never_sent};
+use super::status::never_sent;
 
 /// The rest of a request, which is still being sent. Sending ends when this is dropped, and the server is told so.
 #[derive(Debug)]
@@ -42,8 +42,10 @@ pub(super) async fn send(
     let is_empty = first.is_none() && is_last;
     let sent = sender.send_request(Request::from_parts(head, ()), is_empty);
     let (response, mut stream) = sent.map_err(never_sent)?;
-    if let Some(message) = first {
-        stream.send_data(message, is_last).map_err(broken)?;
+    if first.is_some_and(|message| stream.send_data(message, is_last).is_err()) {
+        // The response has the reason of a stream that has ended.
+        stream.send_reset(Reason::CANCEL);
+        return Ok((response, None));
     }
     let upload = (!is_last).then(|| {
         let sending = tokio::spawn(async move { send_rest(messages, stream).await });

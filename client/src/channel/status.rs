@@ -10,6 +10,14 @@ pub(super) fn never_sent(error: h2::Error) -> Status {
     Status::from_error(Box::new(ConnectError(Box::new(error))))
 }
 
+/// The status of a call that has failed before its response began. A server that shuts down names the last stream that it serves,
+/// and h2 gives its GOAWAY as the error to later streams only. Those had no effect (RFC 9113, section 8.7).
+pub(super) fn unanswered(error: h2::Error) -> Status {
+    let is_unserved =
+        error.is_go_away() && error.is_remote() && error.reason() == Some(Reason::NO_ERROR);
+    if is_unserved { never_sent(error) } else { broken(error) }
+}
+
 /// The status of a call that was sent and then failed without one. If the whole connection is lost, the server counts
 /// as unavailable, as in Go's gRPC: reads are then sent again.
 pub(super) fn broken(error: h2::Error) -> Status {
