@@ -108,6 +108,23 @@ impl Pods {
         .await;
     }
 
+    /// Waits until a voter may fail. Raft's configuration follows the list of members a moment later.
+    async fn await_tolerance(&self) {
+        eventually("three voters in Raft's configuration", async || {
+            let findings = self.client().diagnose().await.map_err(|it| it.to_string())?.findings;
+            let kinds = ["no-tolerance", "no-leader", "writes-stalled"];
+            match findings.iter().any(|it| kinds.contains(&&*it.kind)) {
+                true => Err(format!("{findings:?}")),
+                false => Ok(()),
+            }
+        })
+        .await;
+        // The doctor also counts the new voter of a joint configuration, which the next entries end.
+        for _ in 0..3 {
+            eventually("a write", async || self.client().put("progress", "").await).await;
+        }
+    }
+
     /// Waits until the doctor's evidence has a text, or lacks it.
     async fn await_evidence(&self, text: &str, is_expected: bool) {
         eventually(text, async || match self.client().diagnose().await {
@@ -209,6 +226,7 @@ async fn spares_get_the_votes_of_surplus_pods() {
     pods.await_spares(&[3, 4]).await;
     pods.kill(1);
     pods.await_voters(&[0, 2, 3]).await;
+    pods.await_tolerance().await;
     pods.kill(2);
     pods.await_voters(&[0, 3, 4]).await;
     pods.start(1..3, flags);
@@ -226,9 +244,7 @@ async fn an_empty_pod_bootstraps_no_second_cluster_while_unlisted_pods_are_unres
     pods.api.set_replicas(3);
     pods.start(1..3, "--autopilot-voters=7");
     pods.await_voters(&[0, 1, 2]).await;
-    for other in [1, 2] {
-        logged(&pods.running[&other], &["ready to serve"]).await;
-    }
+    pods.await_tolerance().await;
 
     pods.kill(0);
     [1, 2].iter().for_each(|other| pods.running[other].pause());
