@@ -4,8 +4,13 @@ use kvorum_testkit::{Cluster, eventually};
 use tonic::Code;
 
 use crate::cluster::autopilot::wait_for_readyz;
-use crate::operators::{control, run};
+use crate::operators::{self, run};
 use crate::tls::member::logged;
+
+/// Runs `kvorumctl`. Signing in counts as dialling, and a member's first token is slow on a busy machine.
+fn control(cluster: &Cluster, member: usize, line: &str) -> (i32, String, String) {
+    operators::control(cluster, member, &format!("--dial-timeout 60s {line}"))
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_write_without_a_user_passes_and_the_first_password_stays() {

@@ -249,6 +249,7 @@ async fn an_empty_pod_bootstraps_no_second_cluster_while_unlisted_pods_are_unres
     pods.kill(0);
     [1, 2].iter().for_each(|other| pods.running[other].pause());
     fs::remove_dir_all(pods.slots[0].node.path("data")).unwrap();
+    pods.api.refuse_next(1);
     pods.start(0..1, "--autopilot-voters=7");
     logged(&pods.running[&0], &["not bootstrapping"]).await;
     [1, 2].iter().for_each(|other| pods.running[other].resume());

@@ -14,6 +14,10 @@ use crate::environment::{Environment, Runtime};
 /// The time limit of one request.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(3);
 
+/// The number of requests before a bootstrap, and the pause after one that fails.
+const ATTEMPTS_MAX: u32 = 5;
+const ATTEMPT_PAUSE: Duration = Duration::from_secs(1);
+
 /// The interval at which each member checks that it can read the scale, so that the doctor warns before it is needed.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -95,8 +99,19 @@ impl<E: Environment> Pilot<E> {
     }
 }
 
+/// The scale, or None if several requests in a row fail.
+pub(crate) async fn ask_repeatedly<R: Runtime>(orchestrator: &dyn Orchestrator) -> Option<Scale> {
+    for _ in 0..ATTEMPTS_MAX {
+        if let Ok(scale) = ask::<R>(orchestrator).await {
+            return Some(scale);
+        }
+        R::sleep(ATTEMPT_PAUSE).await;
+    }
+    None
+}
+
 /// Sends one request, with a time limit.
-pub(crate) async fn ask<R: Runtime>(orchestrator: &dyn Orchestrator) -> Result<Scale, ScaleError> {
+async fn ask<R: Runtime>(orchestrator: &dyn Orchestrator) -> Result<Scale, ScaleError> {
     R::timeout(REQUEST_TIME_MAX, orchestrator.scale()).await.unwrap_or_else(|_| {
         let message = format!("no answer within {REQUEST_TIME_MAX:?}");
         Err(ScaleError { message, cause: Cause::Unavailable })

@@ -16,7 +16,7 @@ use crate::environment::{Autopilot, Decision, InitialMember, Runtime, StartError
 use crate::member::directory::set_aside::OldData;
 use crate::member::directory::{Identity, wal_location};
 use crate::membership::autopilot::known_urls::KnownUrls;
-use crate::membership::autopilot::orchestrator::ask;
+use crate::membership::autopilot::orchestrator::ask_repeatedly;
 
 /// The number of election timeouts after which a failed restore, or a bootstrap that was held back, is tried again.
 const RETRY_ELECTIONS: u32 = 10;
@@ -149,11 +149,11 @@ async fn find_cluster<R: Runtime>(
     }
 }
 
-/// True, with a warning, if the orchestrator runs more members than the operator lists. An orchestrator that does not answer holds
-/// nothing up.
+/// True, with a warning, if the orchestrator runs more members than the operator lists. False if it cannot be asked, since a pod may
+/// have no way to it.
 async fn has_unlisted_pods<R: Runtime>(arrival: &Arrival<'_>, peers: &impl JoinPeers) -> bool {
     let Some(orchestrator) = peers.orchestrator() else { return false };
-    let Ok(scale) = ask::<R>(orchestrator).await else { return false };
+    let Some(scale) = ask_repeatedly::<R>(orchestrator).await else { return false };
     let listed = arrival.autopilot.listed.len();
     if may_bootstrap(&scale, listed) {
         return false;
