@@ -2,7 +2,7 @@
 //!
 //! | message | sent |
 //! |---|---|
-//! | `EXTEND_TIMEOUT_USEC`, `STATUS` | while the member receives the data of an etcd, or opens its own |
+//! | `EXTEND_TIMEOUT_USEC`, `STATUS` | while the member receives the data of an etcd, opens its own, or waits for its cluster |
 //! | `READY=1` | when the member serves clients, as etcd does |
 //! | `WATCHDOG=1` | at half of `WatchdogSec`, as long as the core thread responds |
 //! | `STOPPING=1` | after a signal |
@@ -84,11 +84,24 @@ pub(crate) async fn extend_start(progress: Arc<StartProgress>) -> Infallible {
     pending().await
 }
 
+/// Extends the start timeout for as long as the core thread responds. A restart would bring no quorum, and would begin the
+/// transfer of a snapshot again.
+async fn extend_wait(server: &Server) -> Infallible {
+    loop {
+        server.respond().await;
+        extend("waiting for the cluster");
+        sleep(EXTENSION_INTERVAL).await;
+    }
+}
+
 /// Reports that the member serves clients, once it does. Then keeps the watchdog quiet for as long as the core thread
 /// responds. Never returns.
 pub(crate) async fn run_watchdog(server: &Server) -> Infallible {
-    notify(&[NotifyState::Status("waiting for the cluster")]);
-    if server.ready().await.is_ok() {
+    let ready = tokio::select! {
+        ready = server.ready() => ready,
+        never = extend_wait(server) => match never {},
+    };
+    if ready.is_ok() {
         notify(&[NotifyState::Ready, NotifyState::Status("serving clients")]);
     }
     let Some(limit) = sd_notify::watchdog_enabled() else { return pending().await };

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::thread;
 
-use kvorum_testkit::eventually;
+use kvorum_testkit::{Port, eventually};
 
 use crate::deployments::node::Node;
 
@@ -93,4 +93,24 @@ async fn the_environment_file_of_the_package_runs_kvorum() {
     let is_set = |line: &&str| !line.is_empty() && !line.starts_with('#');
     let variables = file.lines().filter(is_set).map(str::to_owned).collect();
     run_with(node, variables, "/var/lib/kvorum").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_waits_for_a_quorum_extends_the_start_timeout() {
+    let mut node = Node::new();
+    let mut variables: Vec<String> =
+        node.adapted("addresses.env").lines().map(Into::into).collect();
+    let messages = Messages::listen(&node.path("notify"));
+    let (own, absent) = (node.port("localhost:2380"), Port::reserve());
+    let peer = absent.number();
+    variables.extend([
+        format!("ETCD_INITIAL_CLUSTER=default=http://127.0.0.1:{own},b=http://127.0.0.1:{peer}"),
+        format!("ETCD_DATA_DIR={}", node.path("data").display()),
+        format!("NOTIFY_SOCKET={}", node.path("notify").display()),
+    ]);
+
+    let _process = node.start(&[], &variables);
+    let extension = "EXTEND_TIMEOUT_USEC=90000000\nSTATUS=waiting for the cluster\nWATCHDOG=1\n";
+    let sent = messages.until(&extension.repeat(2)).await;
+    assert!(!sent.contains("READY=1"), "{sent}");
 }
