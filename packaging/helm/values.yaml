@@ -1,6 +1,6 @@
 # docs/operate/helm.md explains these values, and docs/operate/bitnami.md those of Bitnami's chart that are accepted too.
 
-# Required: none is published. `make image IMAGE=...` builds one.
+# A packed release defaults to its own image. Otherwise it is required: `make image IMAGE=...` builds one.
 image: ""
 imagePullPolicy: IfNotPresent
 imagePullSecrets: []

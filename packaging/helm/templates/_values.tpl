@@ -27,12 +27,19 @@ missing, and must then mean what values.yaml says.
 {{ ternary "https" "http" (has (include "kvorum.tlsMode" .) (list "prefer" "require")) }}
 {{- end -}}
 
-{{/* The image's `reference`, `pullPolicy` and `pullSecrets`. A string is a complete reference, to which no registry is added. */}}
+{{/*
+The image's `reference`, `pullPolicy` and `pullSecrets`. A string is a complete reference, to which no registry is added.
+A packed release has its image in image.json. As a value, --reuse-values would keep it in an upgrade.
+*/}}
 {{- define "kvorum.image" -}}
-{{- $reference := required "image is needed: `make image IMAGE=...` builds one" .Values.image -}}
+{{- $released := .Files.Get "image.json" | default "{}" | fromJson -}}
+{{- $reference := .Values.image | default $released | default "" | required "image is needed: `make image IMAGE=...` builds one" -}}
 {{- $parts := dict -}}
 {{- if kindIs "map" $reference -}}
-  {{- $parts = $reference -}}
+  {{- $parts = deepCopy $reference -}}
+  {{- if not $parts.repository -}}
+    {{- $parts = merge $parts (ternary (omit $released "digest") $released (not (empty $parts.tag))) -}}
+  {{- end -}}
   {{- $registry := (.Values.global).imageRegistry | default $parts.registry -}}
   {{- $name := list $registry (required "image.repository is needed" $parts.repository) | compact | join "/" -}}
   {{- $reference = list (printf "%s:%s" $name ($parts.tag | default .Chart.AppVersion)) $parts.digest | compact | join "@" -}}
