@@ -14,8 +14,9 @@ use tempfile::TempDir;
 use super::{ProcessUsage, Thread};
 
 /// Libraries in which the profiler takes no call stack: it could need a lock that the interrupted thread holds, or has
-/// no tables.
-pub(crate) const UNPROFILED_LIBRARIES: &[&str] = &["libgcc", "ld-", "vdso", "libunwind", "dyld"];
+/// no tables. macOS's unwinder crashes in some system calls (tikv/tikv#9957).
+pub(crate) const UNPROFILED_LIBRARIES: &[&str] =
+    &["libgcc", "ld-", "vdso", "libunwind", "dyld", "libsystem_"];
 
 /// The memory of the machine and of this process.
 #[derive(Clone, Debug)]
