@@ -38,13 +38,13 @@ impl Scale {
         !self.ordinals.is_empty() && ordinal.is_some_and(|it| it >= self.ordinals.end)
     }
 
-    /// True if a listed member is surplus. One that has not started has no name yet, but its host has the name of its pod.
+    /// True if a listed member is surplus. One that has joined has no name until it starts, but its host has the name of its pod.
     fn is_surplus_member(&self, member: &Member) -> bool {
         let host = member
             .peer_urls
             .first()
             .and_then(|url| url.split_once("://")?.1.split(['.', ':']).next());
-        self.is_surplus(host.filter(|_| !member.has_started).unwrap_or(&member.name))
+        self.is_surplus(host.filter(|_| member.name.is_empty()).unwrap_or(&member.name))
     }
 }
 
@@ -250,6 +250,15 @@ mod tests {
         assert_eq!(unsettled("Vd"), remove(1));
         let with_spares = Facts { voters_wanted: 3, ..facts("VVLLLS") };
         assert_eq!(decide(&with_spares, &scale(5)), remove(5));
+    }
+
+    #[test]
+    fn an_initial_member_that_has_never_started_is_surplus_by_its_name() {
+        let mut facts = facts("VVVd");
+        let member = &mut facts.replicas[3].member;
+        member.has_started = false;
+        member.peer_urls = vec!["http://10.0.0.4:2380".to_owned()];
+        assert_eq!(decide(&facts, &scale(3)), Step::Remove(MemberId(3)));
     }
 
     #[test]

@@ -75,7 +75,7 @@ impl Pods {
         Client::new(Config::new([url(&self.slots[0].client)])).unwrap()
     }
 
-    /// Waits until these pods are the voters, and returns their ids.
+    /// Waits until these pods are the voters and have started, and returns their ids.
     async fn await_voters(&self, ordinals: &[usize]) -> Vec<u64> {
         let client = self.client();
         eventually("other voters", async || {
@@ -84,7 +84,8 @@ impl Pods {
             let voters: BTreeMap<_, _> = members
                 .into_iter()
                 .filter(|it| !it.is_learner)
-                .map(|it| (it.name, it.id))
+                // An initial member is listed with its name before it runs.
+                .map(|it| (if it.client_ur_ls.is_empty() { String::new() } else { it.name }, it.id))
                 .collect();
             match ordinals.iter().map(|it| format!("my-kv-{it}")).eq(voters.keys().cloned()) {
                 true => Ok(voters.into_values().collect()),
