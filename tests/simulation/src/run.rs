@@ -292,6 +292,10 @@ impl Plan {
             false => self.hold_faults(&world).await,
         }
         repair(&world).await;
+        if self.profile.switches.scales {
+            world.shrink_in_outage().await;
+            repair(&world).await;
+        }
         let calm_since = world.be_calm();
         let finishing = last.run(&world, recorder);
         let waiting = world.sleep(LAST_PHASE);

@@ -27,7 +27,7 @@ use crate::workload::connection::ClientWorld;
 const FOREIGN_FILE: &str = "notes";
 
 /// The default of `--autopilot-min-voters`.
-const VOTERS_MIN: usize = 3;
+pub(super) const VOTERS_MIN: usize = 3;
 
 /// The way from a newcomer to its peers.
 struct Peers<'a> {

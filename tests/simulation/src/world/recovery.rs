@@ -66,7 +66,7 @@ impl World {
     }
 
     /// The voters as the member with the newest log knows them.
-    fn newest_voters(&self) -> Vec<BTreeSet<MemberId>> {
+    pub(super) fn newest_voters(&self) -> Vec<BTreeSet<MemberId>> {
         let Some(id) = self.newest_machine() else { return Vec::new() };
         self.see_log(id);
         let member = self.member_id(id);

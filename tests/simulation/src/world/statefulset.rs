@@ -5,6 +5,8 @@
 //!
 //! A member that stops in order must not count for the quorum any more if it is surplus. In the end the pods, and only they, must
 //! vote. That may need a command only if a fault has ended a surplus pod: the replicas are then raised, and lowered again.
+//!
+//! Faults are short, so a last shrink meets an outage that lasts. It must cost neither the quorum nor too many voters.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,8 +15,10 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use kvorum_consensus::{Autopilot, FatalError, Orchestrator};
 use kvorum_policy::membership::scale_down::{Cause, Scale, ScaleError};
+use kvorum_types::MemberId;
 use openraft_rt::AsyncRuntime;
 
+use super::autopilot::VOTERS_MIN;
 use super::flags::peer_urls;
 use super::node::Node;
 use super::{MACHINES_MAX, World, nanos};
@@ -35,6 +39,9 @@ const GRACE_PERIOD: Duration = Duration::from_secs(60);
 
 /// The time in which the cluster has to reach its size once the faults are over.
 const SCALED_WITHIN: Duration = Duration::from_secs(100);
+
+/// The time for which an outage goes on after the last shrink has begun.
+const OUTAGE_TIME: Duration = Duration::from_secs(20);
 
 #[derive(Default)]
 pub(super) struct StatefulSet {
@@ -96,6 +103,43 @@ impl World {
         }
         let volumes = std::mem::take(&mut self.state().statefulset.volumes);
         volumes.values().filter_map(|node| node.member_id).for_each(|id| self.record_gone(id));
+    }
+
+    /// Lowers the replicas of a healthy cluster while a minority of its pods is down.
+    pub async fn shrink_in_outage(&self) {
+        self.state().statefulset.has_lost_pod = false;
+        let before = 3 + self.random(REPLICAS_MAX - 2);
+        self.set_replicas(before);
+        self.finish_scaling().await;
+
+        let after = 1 + self.random(before - 1);
+        let pod = |_| MachineId(1 + self.random(after + 1));
+        let down: BTreeSet<MachineId> = (0..(before - 1) / 2).map(pod).collect();
+        self.note_fault("scaling: outage", format_args!("{down:?}"));
+        down.iter().for_each(|id| self.kill(*id));
+        // No leader can allow for a failure that it has not noticed yet. Some have time to remove the dead members.
+        let timeout = self.profile().patience * self.profile().election_timeout;
+        self.sleep(timeout * (2 + self.random(10) as u32)).await;
+        self.set_replicas(after);
+        self.sleep(OUTAGE_TIME).await;
+        self.check_voters_left();
+
+        down.iter().for_each(|id| self.start(*id));
+        self.finish_scaling().await;
+    }
+
+    /// Checks that the running voters are a quorum, and that the voters are as many as a quorum of the replicas.
+    fn check_voters_left(&self) {
+        let runs = |id: &&MemberId| self.machine_of(**id).and_then(|it| self.member(it)).is_some();
+        let needed = VOTERS_MIN.min(self.replicas() as usize / 2 + 1);
+        for voters in self.newest_voters() {
+            if voters.iter().filter(runs).count() <= voters.len() / 2 {
+                self.note_wrong(format_args!("a shrink costs the quorum: {voters:?}"));
+            }
+            if voters.len() < needed {
+                self.note_wrong(format_args!("a shrink leaves too few voters: {voters:?}"));
+            }
+        }
     }
 
     /// The flags of the Helm chart.
