@@ -6,8 +6,8 @@ import sys
 
 NAMES = ("kvorum", "kvorumctl")
 
-# The server has 34 MB, and 74 MB with compressed line tables.
-SIZE_MAX = 50_000_000
+# A program with line tables has four times this size.
+SIZE_MAX = 25_000_000
 
 # Debian's and OCI's name of an architecture, by the number in an ELF header.
 ARCHITECTURES = {62: "amd64", 183: "arm64"}
