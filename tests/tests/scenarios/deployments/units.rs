@@ -101,7 +101,8 @@ async fn a_member_that_waits_for_a_quorum_extends_the_start_timeout() {
     let mut variables: Vec<String> =
         node.adapted("addresses.env").lines().map(Into::into).collect();
     let messages = Messages::listen(&node.path("notify"));
-    let (own, absent) = (node.port("localhost:2380"), Port::reserve());
+    let own = node.port("localhost:2380");
+    let absent = Port::reserve();
     let peer = absent.number();
     variables.extend([
         format!("ETCD_INITIAL_CLUSTER=default=http://127.0.0.1:{own},b=http://127.0.0.1:{peer}"),
