@@ -5,6 +5,7 @@
 //! - One writer, which flushes after every batch, and small batches: sled stalls when much is inserted between flushes.
 //! - Rows that are rewritten often sort first: behind the others they keep old segments alive.
 //! - A snapshot of sled's own index that a crash cut short keeps sled from opening. It is deleted first.
+//! - Rows are read forwards only: sled's iterator for the other direction adds a constant of 1 MiB to the program.
 
 use std::fs;
 use std::ops::RangeInclusive;
@@ -114,7 +115,7 @@ impl Database {
     pub(crate) fn range(
         &self,
         keys: RangeInclusive<Key>,
-    ) -> impl DoubleEndedIterator<Item = Result<(Key, Vec<u8>), Failure>> {
+    ) -> impl Iterator<Item = Result<(Key, Vec<u8>), Failure>> {
         self.0.range(keys).map(|row| {
             let (key, value) = row.map_err(failure)?;
             Ok((Key::try_from(&*key).map_err(|_| Failure::UnknownFormat)?, value.to_vec()))

@@ -38,6 +38,13 @@ pub(crate) struct Point {
     pub(crate) revision: i64,
 }
 
+impl Point {
+    fn from_row((key, value): (Key, Vec<u8>)) -> Result<Point, Failure> {
+        let [revision] = decode(&value)?;
+        Ok(Point { time: number(key), revision: revision.cast_signed() })
+    }
+}
+
 impl Single {
     pub(crate) fn read<const COUNT: usize>(
         self,
@@ -64,18 +71,14 @@ impl Series {
         self,
         database: &Database,
         times: RangeInclusive<u64>,
-    ) -> impl DoubleEndedIterator<Item = Result<Point, Failure>> {
+    ) -> impl Iterator<Item = Result<Point, Failure>> {
         let keys = key(self as u8, *times.start())..=key(self as u8, *times.end());
-        database.range(keys).map(|row| {
-            let ([_, time @ ..], value) = row?;
-            let [revision] = decode(&value)?;
-            Ok(Point { time: u64::from_be_bytes(time), revision: revision.cast_signed() })
-        })
+        database.range(keys).map(|row| Point::from_row(row?))
     }
 
     /// The last row at or before `time`.
     pub(crate) fn at(self, database: &Database, time: u64) -> Result<Option<Point>, Failure> {
-        self.range(database, 0..=time).next_back().transpose()
+        last_row(database, self as u8, time)?.map(Point::from_row).transpose()
     }
 
     pub(crate) fn insert(self, batch: &mut Batch, point: Point) {
@@ -121,6 +124,29 @@ pub(crate) fn key(kind: u8, number: u64) -> Key {
     [kind, a, b, c, d, e, f, g, h]
 }
 
+pub(crate) fn number([_, number @ ..]: Key) -> u64 {
+    u64::from_be_bytes(number)
+}
+
+/// The last row of a kind with a number up to `number_max`, by binary search.
+pub(crate) fn last_row(
+    database: &Database,
+    kind: u8,
+    number_max: u64,
+) -> Result<Option<(Key, Vec<u8>)>, Failure> {
+    let first_row = |from, to| database.range(key(kind, from)..=key(kind, to)).next().transpose();
+    let Some(mut last) = first_row(0, number_max)? else { return Ok(None) };
+    let mut high = number_max;
+    while number(last.0) < high {
+        let middle = number(last.0).midpoint(high) + 1;
+        match first_row(middle, high)? {
+            Some(row) => last = row,
+            None => high = middle - 1,
+        }
+    }
+    Ok(Some(last))
+}
+
 pub(crate) fn encode(fields: &[u64]) -> Vec<u8> {
     fields.iter().flat_map(|field| field.to_le_bytes()).collect()
 }
@@ -146,6 +172,31 @@ mod tests {
         let value = encode(&[1, 2, 3]);
         for end in 0..=value.len() {
             assert_eq!(decode::<2>(&value[..end]).ok(), (end == 16).then_some([1, 2]), "{end}");
+        }
+    }
+
+    #[test]
+    fn the_last_row_is_found_in_every_set_of_rows() {
+        const KIND: u8 = 5;
+        let numbers = [0, 1, 2, 1_800_000_000, u64::MAX - 1, u64::MAX];
+        let dir = tempfile::tempdir().unwrap();
+        let database = Database::open(dir.path()).unwrap();
+        for set in 0..1_u32 << numbers.len() {
+            let stored = numbers.into_iter().enumerate().filter(|(bit, _)| set >> bit & 1 == 1);
+            let stored: Vec<u64> = stored.map(|(_, number)| number).collect();
+            let mut batch = Batch::default();
+            batch.insert(key(KIND - 1, u64::MAX), Vec::new());
+            batch.insert(key(KIND + 1, 0), Vec::new());
+            numbers.iter().for_each(|number| batch.remove(key(KIND, *number)));
+            stored.iter().for_each(|number| batch.insert(key(KIND, *number), encode(&[*number])));
+            database.apply(batch).unwrap();
+
+            for number_max in numbers.into_iter().chain([3, 1_799_999_999, 1_800_000_001]) {
+                let expected = stored.iter().rfind(|number| **number <= number_max);
+                let expected = expected.map(|number| (key(KIND, *number), encode(&[*number])));
+                let found = last_row(&database, KIND, number_max).unwrap();
+                assert_eq!(found, expected, "up to {number_max} in {stored:?}");
+            }
         }
     }
 }

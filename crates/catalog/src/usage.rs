@@ -6,7 +6,7 @@ use kvorum_types::{ByteCursor, NamedUsage, UnexpectedEnd, Usage};
 
 use crate::database::{Batch, Database, Key};
 use crate::error::Failure;
-use crate::rows::{BATCH_ROWS_MAX, encode, key};
+use crate::rows::{BATCH_ROWS_MAX, encode, key, last_row, number};
 
 const HOUR: u64 = 60 * 60;
 
@@ -33,9 +33,10 @@ pub(crate) fn record(database: &Database, sample: &UsageSample) -> Result<(), Fa
         }
         // The newest of the old ones stays: an idle member takes no samples, so it may still be the right one.
         let old = database.range(key(kind, 0)..=key(kind, now.saturating_sub(retention)));
-        for row in old.rev().skip(1).take(BATCH_ROWS_MAX) {
-            batch.remove(row?.0);
-        }
+        let keys = old.take(BATCH_ROWS_MAX + 1).map(|row| Ok(row?.0));
+        let mut keys = keys.collect::<Result<Vec<Key>, Failure>>()?;
+        keys.pop();
+        keys.into_iter().for_each(|key| batch.remove(key));
     }
     database.apply(batch)
 }
@@ -44,10 +45,10 @@ pub(crate) fn at(database: &Database, second: u64) -> Result<Option<UsageSample>
     let mut before = Vec::new();
     let mut after = Vec::new();
     for (kind, ..) in KINDS {
-        before.extend(database.range(key(kind, 0)..=key(kind, second)).next_back().transpose()?);
+        before.extend(last_row(database, kind, second)?);
         after.extend(database.range(key(kind, second)..=key(kind, u64::MAX)).next().transpose()?);
     }
-    let time = |([_, time @ ..], _): &(Key, Vec<u8>)| u64::from_be_bytes(*time);
+    let time = |(key, _): &(Key, Vec<u8>)| number(*key);
     let row = before.into_iter().max_by_key(time).or_else(|| after.into_iter().min_by_key(time));
     row.map(|row| from_row(time(&row), &row.1).map_err(|_| Failure::UnknownFormat)).transpose()
 }
