@@ -10,6 +10,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use openraft_rt::{Instant, OptionalSend};
 use openraft_rt_tokio::{TokioInstant, TokioRuntime as Inner};
 
@@ -81,7 +82,8 @@ impl Runtime for TokioRuntime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        Inner::spawn(future)
+        // Tokio's code for a task, about 10 KB, is compiled once for each type of future.
+        Inner::spawn(future.boxed())
     }
 
     fn sleep(duration: Duration) -> Sleep {
