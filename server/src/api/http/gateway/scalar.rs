@@ -177,10 +177,11 @@ fn integer(text: &[u8]) -> Option<i128> {
 
 /// Decodes base64 as Go's library does for JSON: with either alphabet, with padding or without, and with line breaks.
 fn from_base64(text: &str) -> Option<Vec<u8>> {
-    let alphabet = if text.contains(['-', '_']) { &URL_SAFE } else { &STANDARD };
+    // A search for one character uses memchr. One for an array decodes all of the text.
+    let alphabet = if text.contains('-') || text.contains('_') { &URL_SAFE } else { &STANDARD };
     let config = if text.len().is_multiple_of(4) { PADDED } else { UNPADDED };
     let engine = GeneralPurpose::new(alphabet, config);
-    if text.contains(['\r', '\n']) {
+    if text.contains('\r') || text.contains('\n') {
         engine.decode(text.replace(['\r', '\n'], "")).ok()
     } else {
         engine.decode(text).ok()
