@@ -6,7 +6,7 @@
 //! | module | checks |
 //! |---|---|
 //! | `deprecated` | the items of 0.1.0 and 0.2.0 that are deprecated since, on a running member |
-//! | `items`, `messages` | the variants, fields, methods and traits of every such type in 0.3.0 |
+//! | `items`, `methods`, `messages` | the variants, fields, methods and traits of every such type in 0.3.0 |
 //!
 //! Never change a line here to make it compile: the same error breaks a program. A release adds its new items.
 
@@ -18,3 +18,4 @@ mod macros;
 mod deprecated;
 mod items;
 mod messages;
+mod methods;
