@@ -1,7 +1,9 @@
 //! The two layouts of a data directory, with the released executable: conversion, refusal, the way back, snapshots.
 
+use kvorum_disk::RealDisk;
 use kvorum_proto::api::etcdserverpb as pb;
 use kvorum_testkit::{Cluster, Endpoint, WAIT_MAX, eventually};
+use kvorum_wal::inspect::{self, Summary};
 use pb::auth_client::AuthClient;
 use tonic::Code;
 
@@ -105,6 +107,11 @@ async fn the_release_opens_a_directory_with_segments_or_refuses_it_and_changes_n
     }
 }
 
+/// Reads the log of a stopped member.
+fn log_summary(cluster: &Cluster, member: usize) -> Summary {
+    inspect::verify(&RealDisk::new(), &cluster.data_dir(member).join("member/wal")).unwrap()
+}
+
 /// Makes member 2 miss writes that the others have purged. Then it runs `receiver`, and they run `sender`.
 async fn assert_snapshot_arrives(sender: Version, receiver: Version) {
     let versions = Versions::new();
@@ -113,15 +120,18 @@ async fn assert_snapshot_arrives(sender: Version, receiver: Version) {
     let mut cluster = cluster.start().await;
     write_round(&cluster.endpoint(0), 1).await;
     cluster.stop(2).await;
-    // A stop writes a checkpoint, and the log is purged up to the second newest one.
-    for round in 2..=4 {
-        eventually("a leader", async || cluster.endpoint(0).get("key0").await).await;
-        write_round(&cluster.endpoint(0), round).await;
-        for member in 0..2 {
-            cluster.stop(member).await;
-            versions.replace(&cluster, member, if round == 4 { sender } else { Version::New });
-            cluster.restart(member).await;
-        }
+    let last_received = log_summary(&cluster, 2).last;
+    eventually("a leader", async || cluster.endpoint(0).get("key0").await).await;
+    write_round(&cluster.endpoint(0), 2).await;
+    // After a compaction, a defragmentation returns once the log is purged.
+    for member in 0..2 {
+        cluster.endpoint(member).maintenance().defragment(pb::DefragmentRequest {}).await.unwrap();
+    }
+    for member in 0..2 {
+        cluster.stop(member).await;
+        assert!(log_summary(&cluster, member).purged > last_received, "member {member}");
+        versions.replace(&cluster, member, sender);
+        cluster.restart(member).await;
     }
     versions.replace(&cluster, 2, receiver);
     cluster.restart(2).await;
