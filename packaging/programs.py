@@ -77,8 +77,8 @@ def read(folder):
     programs = {name: Elf(folder / name) for name in NAMES}
     for name, program in programs.items():
         if len(program.content) > SIZE_MAX:
-            size = len(program.content) // 1_000_000
-            sys.exit(f"{folder / name} has {size} MB, more than {SIZE_MAX // 1_000_000}: remove its debug information")
+            excess = f"{folder / name} has {len(program.content):,} bytes, more than {SIZE_MAX:,}"
+            sys.exit(f"{excess}: remove its debug information, or build more crates for size")
     architectures = {program.architecture for program in programs.values()}
     if len(architectures) > 1:
         sys.exit(f"the programs in {folder} are for different architectures")
