@@ -2,10 +2,27 @@
 
 import statistics
 
+from cloud import CLOUDS
 from upkeep import STEADY_RATE
 from users import RANGES, ROLES, USERS
 
 STEADY = f"{STEADY_RATE:,} puts/s, 3 members with 1,000,000 keys"
+
+# The rows of each cloud. The aims are those of the first.
+CLOUD_TABLE = [
+    ("leader p50", "Go's client, {}: one put at a time, at the leader", "p50, the limit for puts", "us", "at most 1x"),
+    ("follower p50", "the same at a follower", "p50", "us", ""),
+    ("follower limit", "", "of the limit", "times", "kvorum at most 1.15"),
+    ("few p50", "puts of 10 clients", "p50", "us", ""),
+    ("few limit", "", "of the limit", "times", "kvorum at most 1.3"),
+    ("many p50", "puts of 100 clients", "p50", "us", ""),
+    ("many limit", "", "of the limit", "times", "kvorum at most 2"),
+    ("many rate", "", "rate", "/s", "at least 3x"),
+    ("get p50", "one linearizable get at a time", "p50, the limit for gets", "us", "at most 1x"),
+    ("mixed p50", "gets of 10 clients, beside 10 that put", "p50", "us", ""),
+    ("mixed limit", "", "of the limit", "times", "kvorum at most 1.5"),
+    ("mixed-put p50", "", "p50 of those puts", "us", ""),
+]
 
 # What a row measures, which way is better, what the aim is. A ratio is kvorum's figure over etcd's.
 #   key: (row, figure, unit, aim)
@@ -21,7 +38,8 @@ TABLE = [
     ("mix rate", "", "rate", "/s", ""),
     ("mix p99", "", "p99", "us", ""),
     ("mix retries", "", "writes repeated after a timeout", "", ""),
-    ("mix cloud rate", "the same with 1 ms between members and 2 ms a sync", "rate at a p99 of 25 ms", "/s", "at least 3x"),
+    *((f"{row} {key}", work.format(cloud), figure, unit, aim if row == "cloud" else "")
+      for row, cloud in CLOUDS.items() for key, work, figure, unit, aim in CLOUD_TABLE),
     ("put-3 rate", "put, 3 members, 100 clients", "rate", "/s", "at least 4x"),
     ("put-3 cpu", "", "CPU a put, all members", "us", "at most 0.2x"),
     ("put-3 p99", "", "p99", "us", "at most 0.3x"),
@@ -36,14 +54,14 @@ TABLE = [
     ("backup p99", "", "p99 during backups", "us", ""),
     ("backup cost", "", "of that without", "times", "kvorum at most 2"),
     ("catch-up p99", "", "p99 while a member catches up", "us", ""),
-    ("catch-up cost", "", "of that without", "times", "kvorum at most 3"),
+    ("catch-up cost", "", "of that without", "times", "kvorum at most 1.3"),
     ("backup peak", "disk of a member at its fullest, of the live data", "during backups", "times", "kvorum at most 4"),
     ("defragment peak", "", "during defragmentation", "times", "kvorum at most 4"),
     ("catch-up peak", "", "while a member catches up", "times", "kvorum at most 4"),
     ("kubernetes nodes", "Kubernetes on 3 members", "nodes with every p99 below 1 s", "", "at least 4x"),
     ("idle memory", "an empty member that nobody uses", "memory", "MB", "at most 0.7x"),
     ("idle cpu", "", "CPU", "ms/s", "at most 0.5x"),
-    ("memory", "after 200,000 puts, 100,000 gets, 50 lists", "memory of the member", "MB", "at most 0.7x"),
+    ("memory", "after 200,000 puts, 100,000 gets, 50 lists", "memory of the member", "MB", "at most 0.5x"),
     ("large disk", "5,100,000 keys of 256 B", "disk", "MB", "at most 1.2x"),
     ("large memory", "", "memory", "MB", "at most 0.22x"),
     ("get rate", "linearizable get, 1 member, 100 clients", "rate", "/s", ""),
