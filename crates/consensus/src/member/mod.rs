@@ -8,6 +8,7 @@ mod disk_watch;
 pub mod fuzz;
 mod handle;
 mod offers;
+mod peer_appends;
 mod peer_service;
 mod report;
 mod start;

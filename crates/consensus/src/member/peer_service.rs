@@ -1,11 +1,9 @@
 //! Serves requests from other members.
 
-use std::pin::pin;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, FutureExt, join, ready};
+use futures_util::future::join;
 use kvorum_proto::peer;
 use kvorum_proto::peer::append_reply::Outcome;
 use kvorum_proto::peer::greeting::Refusal;
@@ -13,7 +11,6 @@ use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest};
 use tokio::sync::{Semaphore, mpsc, oneshot};
-use tokio::task::coop::unconstrained;
 
 use crate::elections::Elections;
 use crate::environment::{Channel, Environment, FatalError, PipeRx, PipeTx, Transport};
@@ -27,15 +24,10 @@ use crate::reads::{ReadIndex, repair};
 use crate::snapshots::Snapshots;
 use crate::writes::Writer;
 
-/// The most appends of one connection in Raft at a time.
-const APPENDS_MAX: usize = 64;
 /// The most requests of one connection that are handled at a time.
 const REQUESTS_MAX: usize = 64;
 
-type AppendResponse<R> = AppendEntriesResponse<TypeConfig<R>>;
-
-/// Raft's answer to an append; none if Raft has stopped.
-type Appended<R> = BoxFuture<'static, Option<AppendResponse<R>>>;
+pub(super) type AppendResponse<R> = AppendEntriesResponse<TypeConfig<R>>;
 
 /// Routes each request of a peer to the component that answers it.
 pub(crate) struct PeerService<E: Environment> {
@@ -126,7 +118,10 @@ impl<E: Environment> PeerService<E> {
 
     /// Stops this member if an elected leader has another entry in place of an applied one. openraft compares none of these,
     /// and would append the leader's next entries to them.
-    fn stops_as_split(&self, request: &AppendEntriesRequest<TypeConfig<E::Runtime>>) -> bool {
+    pub(super) fn stops_as_split(
+        &self,
+        request: &AppendEntriesRequest<TypeConfig<E::Runtime>>,
+    ) -> bool {
         let prev = request.prev_log_id.iter().map(position);
         let sent = prev.chain(request.entries.iter().map(Entry::position));
         let has_split = self.raft.history.is_contradicted(request.vote.leader_id.term, sent);
@@ -139,7 +134,10 @@ impl<E: Environment> PeerService<E> {
     }
 
     /// A member whose state is deleted for a snapshot must apply nothing. It takes only heartbeats, without their commit index.
-    fn may_take(&self, request: &mut AppendEntriesRequest<TypeConfig<E::Runtime>>) -> bool {
+    pub(super) fn may_take(
+        &self,
+        request: &mut AppendEntriesRequest<TypeConfig<E::Runtime>>,
+    ) -> bool {
         if !self.snapshots.budget.awaits_snapshot() {
             return true;
         }
@@ -147,40 +145,7 @@ impl<E: Environment> PeerService<E> {
         request.entries.is_empty()
     }
 
-    async fn serve_appends(&self, from: MemberId, mut tx: Tx<E>, mut rx: Rx<E>) {
-        let (pending_tx, mut pending) = mpsc::channel::<(u64, Appended<E::Runtime>)>(APPENDS_MAX);
-        // Appends are pipelined: one half hands them to Raft as they come, and the other replies in the same order.
-        let feeding = async {
-            while let Ok(Some(message)) = rx.receive().await {
-                let (id, append) = match codec::decode(message) {
-                    Ok((id, Body::AppendRequest(append))) => (id, append),
-                    Ok(_) => return self.warn_unreadable(from, &CodecError::Missing("an append")),
-                    Err(error) => return self.warn_unreadable(from, &error),
-                };
-                let appended = match self.feed(append).await {
-                    Ok(Some(appended)) => appended,
-                    // Closed without an answer: the peer tries again.
-                    Ok(None) => return,
-                    Err(error) => return self.warn_unreadable(from, &error),
-                };
-                if pending_tx.send((id, appended)).await.is_err() {
-                    return;
-                }
-            }
-        };
-        let answering = async {
-            while let Some((id, appended)) = pending.recv().await {
-                let Some(response) = appended.await else { return };
-                let reply = self.append_reply(response);
-                if tx.send(&[codec::encode(id, Body::AppendReply(reply))]).await.is_err() {
-                    return;
-                }
-            }
-        };
-        E::select2(Box::pin(feeding), Box::pin(answering)).await;
-    }
-
-    fn warn_unreadable(&self, from: MemberId, error: &CodecError) {
+    pub(super) fn warn_unreadable(&self, from: MemberId, error: &CodecError) {
         if let Some(suppressed) = self.raft.may_warn(&format!("request of {from}: {error}")) {
             tracing::warn!(
                 peer = %from,
@@ -192,46 +157,7 @@ impl<E: Environment> PeerService<E> {
         }
     }
 
-    /// Hands an append to Raft, in the order of the calls. Returns Raft's future answer, or none if the log has
-    /// no space for the entries, or must not have them.
-    async fn feed(
-        &self,
-        append: peer::AppendRequest,
-    ) -> Result<Option<Appended<E::Runtime>>, CodecError> {
-        debug_assert!(self.raft.is_admitted(), "{} takes entries unadmitted", self.raft.id);
-        let mut request = codec::append_from_wire::<E::Runtime>(append)?;
-        if self.stops_as_split(&request)
-            || !self.writer.reserve_for_entries(&mut request.entries).await
-        {
-            return Ok(None);
-        }
-        // No snapshot is installed while this guard lives.
-        let in_flight = self.snapshots.feed.clone().read_owned().await;
-        // Checked under the guard, because `delete_state` sets the flag under the write lock.
-        if !self.may_take(&mut request) {
-            return Ok(None);
-        }
-        let openraft = self.raft.openraft.clone();
-        let mut appended: Appended<E::Runtime> = Box::pin(async move {
-            let response = openraft.append_entries(request).await;
-            drop(in_flight);
-            response.ok()
-        });
-        // The first poll puts the append into Raft's queue, which has space for far more than is ever in flight.
-        // Without `unconstrained`, the poll would do nothing if this task had just used up its cooperative budget. A later
-        // append would then come first and be answered with a conflict, which the leader must take for a log that has lost
-        // acknowledged entries.
-        let first = std::future::poll_fn(|context| {
-            Poll::Ready(pin!(unconstrained(appended.as_mut())).poll(context))
-        })
-        .await;
-        Ok(Some(match first {
-            Poll::Ready(response) => ready(response).boxed(),
-            Poll::Pending => appended,
-        }))
-    }
-
-    fn append_reply(&self, response: AppendResponse<E::Runtime>) -> peer::AppendReply {
+    pub(super) fn append_reply(&self, response: AppendResponse<E::Runtime>) -> peer::AppendReply {
         let outcome = match response {
             AppendEntriesResponse::Success | AppendEntriesResponse::PartialSuccess(_) => {
                 self.raft.leadership.heard_leader();
