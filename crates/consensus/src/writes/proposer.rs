@@ -68,8 +68,8 @@ impl<E: Environment> Writer<E> {
 
     /// Proposes an entry to Raft, as the leader.
     async fn propose_here(&self, marker: &TimeMarker, term: u64, next: NextEntry) {
-        let ticket = Arc::new(Ticket::new(self.proposals.clone(), next.parts));
-        let slot = Slot(self.proposals.clone());
+        let slot = Arc::new(Slot::take(self.proposals.clone(), next.entry.len()));
+        let ticket = Arc::new(Ticket::new(self.proposals.clone(), next.parts, &slot));
         let (entry, marked_by) = match self.time_mark(marker, term) {
             Some(second) => {
                 (self.proposals.with_time_mark(next.entry, second), Some(marker.clone()))

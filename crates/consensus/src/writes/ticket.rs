@@ -1,13 +1,13 @@
 //! Reports whether an entry that was handed to Raft has reached the log.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use kvorum_proto::peer::not_appended::Reason;
 use kvorum_types::Position;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use super::proposals::Proposals;
+use super::proposals::{Proposals, Slot};
 use super::senders::{Forwarded, Parts};
 use crate::environment::ProposeError;
 use crate::peers::messages::AppendListener;
@@ -19,11 +19,13 @@ use crate::peers::messages::AppendListener;
 pub(crate) struct Ticket {
     proposals: Arc<Proposals>,
     parts: Mutex<Option<Parts>>,
+    /// Gone if the entry is applied before this member has synced it.
+    slot: Weak<Slot>,
 }
 
 impl Ticket {
-    pub(crate) fn new(proposals: Arc<Proposals>, parts: Parts) -> Ticket {
-        Ticket { proposals, parts: Mutex::new(Some(parts)) }
+    pub(crate) fn new(proposals: Arc<Proposals>, parts: Parts, slot: &Arc<Slot>) -> Ticket {
+        Ticket { proposals, parts: Mutex::new(Some(parts)), slot: Arc::downgrade(slot) }
     }
 
     /// Reports that the disk has no space for the entry.
@@ -48,6 +50,12 @@ impl AppendListener for Ticket {
         let Some(parts) = self.parts.lock().take() else { return };
         self.proposals.appended(&parts.own, position);
         notify(parts.forwarded, Ok(position));
+    }
+
+    fn synced(&self) {
+        if let Some(slot) = self.slot.upgrade() {
+            slot.synced();
+        }
     }
 }
 

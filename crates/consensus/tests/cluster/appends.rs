@@ -11,7 +11,8 @@ use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
 use prost::Message;
 
-use crate::harness::{Cluster, Node, Plan, body_of, eventually, pause, put, simulate, spawn};
+use crate::harness::files::is_log_sync;
+use crate::harness::{Cluster, Gate, Node, Plan, body_of, eventually, pause, put, simulate, spawn};
 
 /// The capacity of a pipe: all of these appends wait there before the member sees the first.
 const BURST: u64 = 64;
@@ -89,7 +90,7 @@ fn appends_of_one_connection_never_overtake_each_other() {
     });
 }
 
-/// The leader holds a commit index back for the next entry, which its applier keeps from being proposed.
+/// The leader holds a commit index back for the next entry, which its disk keeps from being proposed.
 #[test]
 fn a_commit_index_is_sent_although_the_next_entry_is_late() {
     simulate(|| async {
@@ -108,18 +109,21 @@ fn a_commit_index_is_sent_although_the_next_entry_is_late() {
         let followers = cluster.ids().into_iter().filter(|id| *id != leader.id);
         followers.clone().for_each(|id| cluster.network.hold(id, leader.id));
         leader.applier.close();
-        // Two entries take both slots of the leader, and the third put waits.
+        let syncs = Gate::before(&leader.disk, is_log_sync);
+        // The first put's entry is neither synced nor applied, so the second put waits.
         let mut puts = Vec::new();
-        for entry_count in [1, 2, 2] {
+        for _ in 0..2 {
             let member = leader.member.clone();
             puts.push(spawn(async move { put(&member, "key", "value").await }));
-            pause().await;
-            eventually("an entry", || last_index() == first + entry_count).await;
+            syncs.reached().await;
         }
+        pause().await;
         for id in followers {
             cluster.network.release(id, leader.id);
         }
-        eventually("the commit index", || sent_commit.load(Ordering::SeqCst) == first + 2).await;
+        eventually("the commit index", || sent_commit.load(Ordering::SeqCst) == first + 1).await;
+        assert_eq!(last_index(), first + 1);
+        syncs.open();
         leader.applier.open();
         for put in puts {
             put.await.expect("no panic").expect("a put");

@@ -24,6 +24,7 @@ mod levels;
 mod members;
 mod old_copies;
 mod one_way;
+mod pipeline;
 mod power_loss;
 mod priorities;
 mod reads;

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use kvorum_consensus::{FatalError, ProposeError};
-use kvorum_disk::{Op, OpKind};
+use kvorum_disk::OpKind;
 
-use crate::harness::files::FIRST_LOG_FILE;
+use crate::harness::files::{FIRST_LOG_FILE, is_log_sync};
 use crate::harness::{Cluster, Gate, PATIENCE, Plan, eventually, put, simulate, spawn, timeout};
 
 /// The last batch is on its way to the disk when the member is asked to stop, and its sync fails after that.
@@ -18,7 +18,6 @@ fn a_failed_last_sync_is_reported_after_a_requested_stop() {
         let id = cluster.nodes[0].id;
         let node = cluster.take(id);
         node.put("before", "value").await.expect("a put");
-        let is_log_sync = |op: &Op| op.kind == OpKind::Sync && op.path.ends_with(FIRST_LOG_FILE);
         let gate = Gate::before(&node.disk, is_log_sync);
         let writer = node.member.clone();
         let last = spawn(async move { put(&writer, "last", "value").await });

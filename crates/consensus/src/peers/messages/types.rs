@@ -114,6 +114,9 @@ pub(crate) struct Node {
 pub(crate) trait AppendListener: Send + Sync {
     /// Reports that the entry is in the log, though not durable yet.
     fn appended(&self, position: Position);
+
+    /// Reports that the entry is durable. The log's thread calls this, possibly before `appended`.
+    fn synced(&self);
 }
 
 /// Batches of commands on their way into the log.

@@ -1,7 +1,7 @@
 //! Lets a new commit index travel with the next entries.
 //!
 //! Raft sends an append without entries whenever the commit index advances. While proposals wait at the leader,
-//! the next entry follows as soon as the committed one is applied, and carries the same index. Then the append without
+//! the next entry follows as soon as the last one is synced, and carries the same index. Then the append without
 //! entries is held back, which saves two of the four messages between the leader and a follower for each entry. A write
 //! that is alone is never delayed.
 

@@ -311,7 +311,11 @@ impl<R: Runtime> RaftLogStorage<TypeConfig<R>> for LogStore {
             log_entries.push(LogEntry { position, kind, payload });
         }
         let stop = self.stop.clone();
-        let done = move |done| {
+        let listeners = tickets.clone();
+        let done = move |done: io::Result<()>| {
+            if done.is_ok() {
+                listeners.iter().for_each(|(ticket, _)| ticket.synced());
+            }
             note_failure(&stop, &done);
             callback.io_completed(done);
         };

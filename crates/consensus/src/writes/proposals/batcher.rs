@@ -56,15 +56,6 @@ pub(crate) struct NextEntry {
     pub(crate) parts: Parts,
 }
 
-/// A leader's entry in flight, which takes one of the `SLOTS`. Dropping this frees the slot.
-pub(crate) struct Slot(pub(crate) Arc<Proposals>);
-
-impl Drop for Slot {
-    fn drop(&mut self) {
-        self.0.update(|queue, _| queue.free_slot());
-    }
-}
-
 impl Proposals {
     pub(crate) fn new<E: Environment>(
         setup: &MemberSetup<E::Transport>,
@@ -133,7 +124,7 @@ impl Proposals {
     }
 
     /// Changes the queue. Once it is unlocked again, wakes the proposer if it can send, and answers the clients.
-    fn update<A>(&self, change: impl FnOnce(&mut Queue, &mut Answers) -> A) -> A {
+    pub(super) fn update<A>(&self, change: impl FnOnce(&mut Queue, &mut Answers) -> A) -> A {
         let mut answers = Answers::default();
         let mut queue = self.queue.lock();
         let result = change(&mut queue, &mut answers);
@@ -202,7 +193,8 @@ impl Proposals {
         Some(not_before.saturating_sub(self.clock.now()))
     }
 
-    /// The next entry for the leader of `term`, which may be this member. None if there is nothing to send.
+    /// The next entry for the leader of `term`, which may be this member. None if there is nothing to send. A leader takes a
+    /// [`Slot`](super::Slot) for it before it asks again.
     pub(crate) fn next_entry(&self, term: u64, as_leader: bool) -> Option<NextEntry> {
         loop {
             let taken = self.queue.lock().take(self.clock.now(), term, as_leader)?;
@@ -219,7 +211,6 @@ impl Proposals {
                 return Some(next);
             }
             // Everything taken was meant for the leader of another term.
-            self.queue.lock().free_slot();
         }
     }
 

@@ -7,7 +7,7 @@
 //!                  waiters by sequence <-- outcomes, when the entry is applied here
 //! ```
 //!
-//! Requests that arrive while one entry is being written and another applied form the next entry: that is the whole
+//! Requests that arrive while the `window` is closed, as during a leader's sync, form the next entry: that is the whole
 //! batching rule. No timer delays anything, and a request that comes alone is sent alone.
 //!
 //! **At most once.** A batch is sent again only after a reply that says it is not in the log. It names the term of the
@@ -20,17 +20,18 @@ mod encode;
 mod pending;
 mod queue;
 mod sender;
+mod slot;
+mod window;
 
 use crate::environment::MESSAGE_BYTES_MAX;
 
 pub use self::batcher::{ForwardCheck, RefusedCommands};
-pub(crate) use self::batcher::{NextEntry, Proposals, Slot};
+pub(crate) use self::batcher::{NextEntry, Proposals};
 pub use self::encode::{BatchName, encode_entry};
 pub(crate) use self::pending::Answer;
 pub use self::sender::Sender;
+pub(crate) use self::slot::Slot;
 
-/// The most entries of this member in flight: one being written to the log, one being applied.
-const SLOTS: usize = 2;
 /// The largest entry in bytes. A single longer request is sent in an entry of its own.
 const ENTRY_BYTES_MAX: usize = 1024 * 1024;
 const _: () = assert!(ENTRY_BYTES_MAX < MESSAGE_BYTES_MAX, "an entry is sent as one message");

@@ -67,7 +67,7 @@ pub(super) struct Batch {
     pub(super) state: BatchState,
     /// The position at which the leader appended the batch, once that is known.
     pub(super) position: Option<Position>,
-    /// True while the batch takes one of this member's [`SLOTS`](super::SLOTS).
+    /// True while the batch counts in a follower's [`Window`](super::window::Window).
     pub(super) holds_slot: bool,
     /// True for a request of this leader's own, which is never sent again.
     pub(super) is_leaders: bool,

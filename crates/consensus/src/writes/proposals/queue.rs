@@ -12,7 +12,8 @@ use kvorum_proto::peer::not_appended::Reason;
 use super::encode::COMMAND_OVERHEAD_BYTES;
 use super::pending::{Answers, Batch, BatchState, FollowersEntry, LeadersRequest, Request};
 use super::sender::Sender;
-use super::{ENTRY_BYTES_MAX, ENTRY_REQUESTS_MAX, SLOTS};
+use super::window::Window;
+use super::{ENTRY_BYTES_MAX, ENTRY_REQUESTS_MAX};
 use crate::environment::{Limits, ProposeError};
 use crate::peers::messages::codec;
 
@@ -22,8 +23,7 @@ const LEADERS_REQUESTS_MAX: usize = 16;
 /// The write requests of one member.
 ///
 /// - `requests` and `bytes` count the unanswered requests, both waiting and sent.
-/// - At most [`SLOTS`] of this member's entries are in flight at a time, not counting those whose outcome became
-///   unknown.
+/// - `window` counts this member's entries in flight, but for those whose outcome became unknown.
 /// - `to_send` counts the batches to be sent again. None of them was appended.
 #[derive(Default)]
 pub(super) struct Queue {
@@ -38,7 +38,7 @@ pub(super) struct Queue {
     pub(super) batches: BTreeMap<u64, Batch>,
     to_send: usize,
     sequence: u64,
-    slots_taken: usize,
+    pub(super) window: Window,
     /// The time before which nothing is sent, unless the leadership changes.
     pub(super) not_before: Option<Duration>,
     /// True while there is no leader: nothing is sent.
@@ -144,7 +144,7 @@ impl Queue {
 
     /// True if the proposer must be woken: it is not awake yet, and there is something that it can send.
     pub(super) fn claim_wake(&mut self) -> bool {
-        let can = !self.is_awake && !self.leaderless && self.slots_taken < SLOTS && self.has_work();
+        let can = !self.is_awake && !self.leaderless && self.window.is_open() && self.has_work();
         self.is_awake |= can;
         can
     }
@@ -157,11 +157,11 @@ impl Queue {
     }
 
     /// Takes the content of the next entry. A leader takes everything that fits; a follower sends one batch at a time.
-    /// None if there is nothing to send or no free slot: then the proposer has to be woken again.
+    /// None if there is nothing to send or the window is closed: then the proposer has to be woken again.
     pub(super) fn take(&mut self, now: Duration, term: u64, as_leader: bool) -> Option<Taken> {
         self.not_before = self.not_before.filter(|time| now < *time);
         let too_early = self.not_before.is_some();
-        if self.stopped || too_early || self.slots_taken >= SLOTS || !self.has_work() {
+        if self.stopped || too_early || !self.window.is_open() || !self.has_work() {
             self.is_awake = false;
             return None;
         }
@@ -180,7 +180,6 @@ impl Queue {
             self.is_awake = false;
             return None;
         }
-        self.slots_taken += 1;
         Some(taken)
     }
 
@@ -197,7 +196,7 @@ impl Queue {
         let forwarded: usize = self.followers.iter().map(|it| it.entry.len()).sum();
         debug_assert_eq!(self.followers_bytes, forwarded, "bytes of forwarded entries");
         let held = batches().filter(|batch| batch.holds_slot).count();
-        debug_assert!(held <= self.slots_taken, "{held} batches hold {} slots", self.slots_taken);
+        debug_assert!(held <= self.window.entry_count(), "{held} batches in {:?}", self.window);
     }
 
     fn take_again(
@@ -222,6 +221,9 @@ impl Queue {
             batch.state = BatchState::Sent { term };
             // A leader's entry takes one slot for all batches in it.
             batch.holds_slot = !as_leader;
+            if batch.holds_slot {
+                self.window.add(batch.entry.len());
+            }
             self.to_send -= 1;
             again.push((*sequence, batch.entry.clone()));
         }
@@ -308,6 +310,9 @@ impl Queue {
 
     /// Adds a batch that is about to be sent for the first time.
     pub(super) fn insert(&mut self, sequence: u64, batch: Batch) {
+        if batch.holds_slot {
+            self.window.add(batch.entry.len());
+        }
         let replaced = self.batches.insert(sequence, batch);
         debug_assert!(replaced.is_none(), "two batches have the sequence {sequence}");
     }
@@ -331,21 +336,16 @@ impl Queue {
 
     /// Frees the slot of a batch that is not in flight any more, so that other batches can be sent.
     pub(super) fn release(&mut self, sequence: u64) {
-        if self.batches.get_mut(&sequence).is_some_and(|batch| mem::take(&mut batch.holds_slot)) {
-            self.slots_taken -= 1;
+        if let Some(batch) = self.batches.get_mut(&sequence)
+            && mem::take(&mut batch.holds_slot)
+        {
+            self.window.remove(batch.entry.len());
         }
-    }
-
-    /// Frees the slot of a leader's entry that was applied, refused or lost.
-    pub(super) fn free_slot(&mut self) {
-        self.slots_taken -= 1;
     }
 
     fn remove(&mut self, sequence: u64) -> Option<Batch> {
+        self.release(sequence);
         let batch = self.batches.remove(&sequence)?;
-        if batch.holds_slot {
-            self.slots_taken -= 1;
-        }
         if batch.state == BatchState::ToSend {
             self.to_send -= 1;
         }

@@ -54,6 +54,11 @@ pub fn is_write_to(op: &Op, prefix: &str) -> bool {
     op.kind == OpKind::Write && name.is_some_and(|name| name.starts_with(prefix))
 }
 
+/// True for a sync of the file that takes a member's first entries.
+pub fn is_log_sync(op: &Op) -> bool {
+    op.kind == OpKind::Sync && op.path.ends_with(FIRST_LOG_FILE)
+}
+
 /// Flips a bit in the middle of a file.
 pub fn damage(disk: &FaultyDisk, path: &Path) {
     let bytes = disk.contents(path).expect("the file is there").len() as u64;

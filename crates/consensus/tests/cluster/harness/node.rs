@@ -13,7 +13,7 @@ use kvorum_types::MemberId;
 use tokio::sync::watch;
 
 use super::files::{MEMBER, WAL};
-use super::{CLUSTER, Gate, Network, Plan, eventually, get_here, put, sleep};
+use super::{CLUSTER, Gate, JoinHandle, Network, Plan, eventually, get_here, pause, put, sleep, spawn};
 
 pub struct Node {
     pub id: MemberId,
@@ -112,6 +112,15 @@ impl Node {
 
     pub async fn put(&self, key: &str, value: &str) -> Result<i64, ProposeError> {
         put(&self.member, key, value).await
+    }
+
+    /// Starts a put, and lets it reach the log.
+    pub async fn begin_put(&self, key: &str) -> JoinHandle<Result<i64, ProposeError>> {
+        let member = self.member.clone();
+        let key = key.to_owned();
+        let putting = spawn(async move { put(&member, &key, "value").await });
+        pause().await;
+        putting
     }
 
     /// Waits for the read barrier, then reads a key.
