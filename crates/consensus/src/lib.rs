@@ -45,7 +45,7 @@
 //!
 //! 1. The leader notes its commit index. It must have committed an entry of its own term.
 //! 2. A quorum confirms that it has not voted in a later term. One such round serves all reads that waited at its
-//!    start.
+//!    start. Rounds overlap.
 //! 3. The member waits until it has applied that index. Then the caller reads [`Member::reader`].
 //!
 //! A follower asks the leader for the index. Its request carries its vote, so with three voters the leader asks nobody

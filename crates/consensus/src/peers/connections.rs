@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use kvorum_types::MemberId;
 use parking_lot::Mutex;
+use tokio::sync::Semaphore;
 
 use super::addresses::Addresses;
 use super::calls::Calls;
@@ -16,6 +17,9 @@ use super::refusals::Refusals;
 use super::versions::Versions;
 use crate::environment::{Channel, RepeatLimit, Transport};
 
+/// The most rounds that confirm reads at a time. Under load a read waits for a part of a round trip before its round begins.
+pub(crate) const ROUNDS_MAX: usize = 4;
+
 /// The connections to one peer.
 pub(crate) struct Peer<T: Transport> {
     /// For votes, heartbeats, leadership transfers and probes.
@@ -24,6 +28,8 @@ pub(crate) struct Peer<T: Transport> {
     pub(crate) forward: Calls<T>,
     /// For copies of damaged records. They may be large, so they have a connection of their own on the forward channel.
     pub(crate) repair: Calls<T>,
+    /// A permit for each unanswered request to confirm this leader, so that they do not pile up at a suspended peer.
+    pub(crate) confirmations: Semaphore,
     /// The first index whose entry the log still keeps for this peer.
     kept_from: AtomicU64,
 }
@@ -87,9 +93,13 @@ impl<T: Transport> Peers<T> {
 
     fn new_peer(&self, id: MemberId) -> Peer<T> {
         let calls = |channel| Calls::new(self.dialer.clone(), id, channel);
-        let control = calls(Channel::Control);
-        let forward = calls(Channel::Forward);
-        Peer { control, forward, repair: calls(Channel::Forward), kept_from: AtomicU64::new(0) }
+        Peer {
+            control: calls(Channel::Control),
+            forward: calls(Channel::Forward),
+            repair: calls(Channel::Forward),
+            confirmations: Semaphore::new(ROUNDS_MAX),
+            kept_from: AtomicU64::new(0),
+        }
     }
 
     /// Closes all connections.

@@ -15,7 +15,7 @@ mod versions;
 
 pub(crate) use self::addresses::Addresses;
 pub(crate) use self::calls::CallError;
-pub(crate) use self::connections::{Peer, Peers};
+pub(crate) use self::connections::{Peer, Peers, ROUNDS_MAX};
 pub(crate) use self::greeting::Greeter;
 pub(crate) use self::history::OwnHistory;
 pub(crate) use self::pipe::{Accepted, GreetingTx, Rx, Tx};

@@ -15,7 +15,8 @@
 //! own term: before that, the leader does not know what earlier leaders committed.
 //!
 //! A vote survives a restart, so a restarted voter gives the same answer. Members that are not yet allowed to vote give
-//! no answer. No answer waits for a disk: a vote that is being saved counts as saved.
+//! no answer. No answer waits for a disk: a vote that is being saved counts as saved. Rounds may overlap: each has requests of
+//! its own.
 //!
 //! # Requests from followers
 //!
@@ -29,12 +30,14 @@
 //! log id, so a late reply to an older append can count for a newer one.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_proto::peer;
 use kvorum_proto::peer::message::Body;
 use kvorum_types::{MemberId, Position};
+use openraft::async_runtime::Select2;
 use openraft::{RaftState, ServerState};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
@@ -147,27 +150,71 @@ impl<E: Environment> RaftMember<E> {
         start.confirmed_by([(self.id, own_term), asker])
     }
 
-    /// Asks one peer and records its answer. If the peer has voted in a later term, makes openraft step down.
+    /// Runs a round and returns the newest entry that was committed when it began. None if this member does not lead,
+    /// has committed nothing in its term yet, or too many voters have voted for a later leader.
+    pub(crate) async fn confirm(self: &Arc<Self>) -> Option<Position> {
+        let start = self.openraft.with_raft_state(RoundStart::of::<E::Runtime>).await.ok()??;
+        let own_term = self.log.vote().map_or(0, |vote| vote.term);
+        // True for members that have not voted for a later leader, false for those that have.
+        let mut confirmed_by_id = BTreeMap::from([(self.id, own_term <= start.term)]);
+        let (answers_tx, mut answers) = mpsc::channel(ANSWERS_MAX);
+        for id in self.to_ask(&start) {
+            E::spawn(self.clone().ask_to_confirm(answers_tx.clone(), id, start.term));
+        }
+        while !start.is_majority(|id| confirmed_by_id.get(&id) == Some(&true)) {
+            if !start.is_majority(|id| confirmed_by_id.get(&id) != Some(&false)) {
+                return None;
+            }
+            let answer = answers.recv().await?;
+            confirmed_by_id.insert(answer.by, answer.voted_term <= start.term);
+        }
+        start.committed
+    }
+
+    /// The members to ask: every other voter, and learners that were not asked for a while, to keep their state up to
+    /// date.
+    fn to_ask(&self, start: &RoundStart) -> BTreeSet<MemberId> {
+        let now = self.now();
+        let is_voter = |id: MemberId| start.membership.voter_ids().any(|voter| voter == id.0);
+        let is_due = |id: MemberId| {
+            let last = self.confirmations.last_by(start.term, id);
+            last.is_none_or(|at| now.saturating_sub(at) >= self.election_timeout() / 8)
+        };
+        let others = start.membership.nodes().map(|(id, _)| MemberId(*id));
+        others.filter(|id| !self.is_me(*id) && (is_voter(*id) || is_due(*id))).collect()
+    }
+
+    /// Asks one peer until it answers or the round ends. An answer that comes after the end is still recorded.
     async fn ask_to_confirm(
         self: Arc<Self>,
         answers: mpsc::Sender<Answer>,
         by: MemberId,
         term: u64,
-        round: u64,
     ) {
-        let asked_at = self.now();
-        let voted_term = self.newest_vote(by, term).await;
-        match voted_term {
-            Some(voted) if voted <= term => self.confirmations.record(term, by, asked_at),
-            // The reply to a heartbeat tells openraft of the later vote.
-            Some(_) => drop(self.openraft.trigger().heartbeat().await),
-            None => E::sleep(RETRY_DELAY).await,
+        let peer = self.peers.get(by);
+        // A free permit comes first, so that a leader that is a quorum by itself still hears its learners.
+        let turn = E::select2(pin!(peer.confirmations.acquire()), pin!(answers.closed())).await;
+        let Select2::First(_permit) = turn else { return };
+        loop {
+            let asked_at = self.now();
+            if let Some(answer) = self.newest_vote(by, term).await {
+                if answer.voted_term <= term {
+                    self.confirmations.record(term, by, asked_at);
+                } else {
+                    // The reply to a heartbeat tells openraft of the later vote.
+                    drop(self.openraft.trigger().heartbeat().await);
+                }
+                return drop(answers.send(answer).await);
+            }
+            E::sleep(RETRY_DELAY).await;
+            if answers.is_closed() {
+                return;
+            }
         }
-        drop(answers.send(Answer { by, round, voted_term }).await);
     }
 
-    /// The term of the newest vote that a peer has saved. None if it does not answer within an election timeout.
-    async fn newest_vote(&self, by: MemberId, term: u64) -> Option<u64> {
+    /// Asks a peer for the newest vote that it has saved. None if it does not answer within an election timeout.
+    async fn newest_vote(&self, by: MemberId, term: u64) -> Option<Answer> {
         let candidate = self.id.0;
         let question = Body::VoteRequest(peer::VoteRequest {
             vote: Some(peer::Vote { term, candidate, has_candidate: true, committed: false }),
@@ -179,7 +226,9 @@ impl<E: Environment> RaftMember<E> {
         let peer = self.peers.get(by);
         let asking = peer.control.call::<E::Runtime>(question);
         match E::timeout(self.election_timeout(), Box::pin(asking)).await {
-            Ok(Ok(Body::VoteReply(reply))) => Some(reply.vote.map_or(0, |vote| vote.term)),
+            Ok(Ok(Body::VoteReply(reply))) => {
+                Some(Answer { by, voted_term: reply.vote.map_or(0, |vote| vote.term) })
+            }
             Ok(_) | Err(_) => None,
         }
     }
@@ -222,104 +271,8 @@ impl RoundStart {
 /// A peer's answer in a round.
 struct Answer {
     by: MemberId,
-    round: u64,
-    /// The term of the peer's newest vote. None if it did not answer.
-    voted_term: Option<u64>,
-}
-
-/// Runs rounds, one after the other.
-///
-/// - Each peer has one outstanding request at most. A peer that was suspended has a single request to answer when it
-///   resumes, however many rounds there were in the meantime.
-/// - A round never begins with a lower commit index than an earlier one, so reads do not go back in time.
-pub(crate) struct Rounds<E: Environment> {
-    raft: Arc<RaftMember<E>>,
-    answers: mpsc::Receiver<Answer>,
-    answers_tx: mpsc::Sender<Answer>,
-    /// Peers with an outstanding request, from this round or an earlier one.
-    unanswered: BTreeSet<MemberId>,
-    round: u64,
-    /// The newest committed entry with which a round has begun.
-    committed: Option<Position>,
-}
-
-impl<E: Environment> Rounds<E> {
-    pub(crate) fn new(raft: Arc<RaftMember<E>>) -> Rounds<E> {
-        let (answers_tx, answers) = mpsc::channel(ANSWERS_MAX);
-        Rounds { raft, answers, answers_tx, unanswered: BTreeSet::new(), round: 0, committed: None }
-    }
-
-    /// Runs a round and returns the newest entry that was committed when it began. None if this member does not lead,
-    /// has committed nothing in its term yet, or too many voters have voted for a later leader.
-    pub(crate) async fn confirm(&mut self) -> Option<Position> {
-        let start =
-            self.raft.openraft.with_raft_state(RoundStart::of::<E::Runtime>).await.ok()??;
-        self.round += 1;
-        if let Some(committed) = start.committed {
-            let before = self.committed.replace(committed);
-            debug_assert!(
-                before.is_none_or(|before| before.index <= committed.index),
-                "a read at {committed} after one at {before:?}"
-            );
-        }
-        let me = self.raft.settings.id;
-        let own_term = self.raft.log.vote().map_or(0, |vote| vote.term);
-        // True for members that have not voted for a later leader, false for those that have.
-        let mut confirmed_by_id = BTreeMap::from([(me, own_term <= start.term)]);
-        let mut to_ask = self.to_ask(&start);
-        loop {
-            while let Ok(answer) = self.answers.try_recv() {
-                self.handle_answer(answer, start.term, &mut confirmed_by_id, &mut to_ask);
-            }
-            for id in to_ask.extract_if(.., |id| self.unanswered.insert(*id)) {
-                let answers = self.answers_tx.clone();
-                E::spawn(self.raft.clone().ask_to_confirm(answers, id, start.term, self.round));
-            }
-            // The round ends once a quorum has confirmed, or none can any more.
-            if start.is_majority(|id| confirmed_by_id.get(&id) == Some(&true)) {
-                return start.committed;
-            }
-            if !start.is_majority(|id| confirmed_by_id.get(&id) != Some(&false)) {
-                return None;
-            }
-            let answer = self.answers.recv().await?;
-            self.handle_answer(answer, start.term, &mut confirmed_by_id, &mut to_ask);
-        }
-    }
-
-    /// The members to ask: every other voter, and learners that were not asked for a while, to keep their state up to
-    /// date.
-    fn to_ask(&self, start: &RoundStart) -> BTreeSet<MemberId> {
-        let now = self.raft.now();
-        let is_voter = |id: MemberId| start.membership.voter_ids().any(|voter| voter == id.0);
-        let is_due = |id: MemberId| {
-            let last = self.raft.confirmations.last_by(start.term, id);
-            last.is_none_or(|at| now.saturating_sub(at) >= self.raft.election_timeout() / 8)
-        };
-        let others = start.membership.nodes().map(|(id, _)| MemberId(*id));
-        others.filter(|id| !self.raft.is_me(*id) && (is_voter(*id) || is_due(*id))).collect()
-    }
-
-    /// Handles an answer. A peer that answered an earlier round, or did not answer, is asked again.
-    fn handle_answer(
-        &mut self,
-        answer: Answer,
-        term: u64,
-        confirmed_by_id: &mut BTreeMap<MemberId, bool>,
-        to_ask: &mut BTreeSet<MemberId>,
-    ) {
-        let was_asked = self.unanswered.remove(&answer.by);
-        debug_assert!(was_asked, "two requests to {} were outstanding in term {term}", answer.by);
-        match answer.voted_term {
-            Some(voted_term) if answer.round == self.round => {
-                confirmed_by_id.insert(answer.by, voted_term <= term);
-            }
-            None if answer.round == self.round => {
-                to_ask.insert(answer.by);
-            }
-            Some(_) | None => {}
-        }
-    }
+    /// The term of the peer's newest vote.
+    voted_term: u64,
 }
 
 #[cfg(test)]

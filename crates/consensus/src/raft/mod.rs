@@ -19,7 +19,7 @@ use self::adapters::SoleMember;
 use crate::environment::{Environment, Settings, Stop};
 use crate::peers::{OwnHistory, Peers};
 
-pub(crate) use self::confirmation::{Confirmations, Rounds};
+pub(crate) use self::confirmation::Confirmations;
 pub(crate) use self::leadership::LeadershipTracker;
 pub(crate) use self::progress::Progress;
 pub use self::status::{Leadership, Status};

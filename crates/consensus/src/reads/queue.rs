@@ -1,9 +1,9 @@
 //! The queue of linearizable reads: each waits for the index that must be applied here before it may be served.
 //!
 //! A waiting read is confirmed by a *round*: after the read arrived, the leader asks a majority whether it still leads,
-//! and names the newest entry it knows to be committed. One round is in progress at a time and confirms all reads that
-//! waited when it began; those that arrive meanwhile share the next one. A follower's round is a request to the leader,
-//! which lets it share one of the leader's own rounds.
+//! and names the newest entry it knows to be committed. A round confirms all reads that waited when it
+//! began. A few rounds run at a time; while all do, arriving reads gather for the next.
+//! A follower's round is a request to the leader, which lets it share one of the leader's own rounds.
 //!
 //! ```text
 //! read -> waiting -> round -> index -> applied here? -> served
@@ -197,6 +197,7 @@ impl Reads {
         queue.check_count(0);
         drop(queue);
         drop(followers);
+        self.wake.notify_one();
     }
 
     /// Serves the reads that waited for an index up to `index`, which has been applied and published.

@@ -1,4 +1,4 @@
-//! The task that confirms linearizable reads, one round after another.
+//! The task that confirms linearizable reads. Its rounds overlap: a read needs one that began after it arrived.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,11 +6,14 @@ use std::time::Duration;
 use kvorum_proto::peer;
 use kvorum_proto::peer::message::Body;
 use kvorum_types::{MemberId, Position};
+use tokio::sync::Semaphore;
 
 use super::ReadIndex;
+use super::queue::WaitingRead;
 use crate::environment::Environment;
+use crate::peers::ROUNDS_MAX;
 use crate::peers::messages::codec;
-use crate::raft::{Rounds, VotedLeader};
+use crate::raft::VotedLeader;
 
 /// The delay between a failed round and the next one.
 const RETRY_DELAY: Duration = Duration::from_millis(10);
@@ -18,10 +21,11 @@ const RETRY_DELAY: Duration = Duration::from_millis(10);
 impl<E: Environment> ReadIndex<E> {
     /// Runs until the member stops.
     pub(crate) async fn run(self: Arc<Self>) {
-        let mut own = Rounds::new(self.raft.clone());
+        let rounds = Arc::new(Semaphore::new(ROUNDS_MAX));
         loop {
             self.reads.wait_for_work().await;
-            loop {
+            // The semaphore is never closed.
+            while let Ok(permit) = rounds.clone().acquire_owned().await {
                 let leader = self.raft.voted_leader();
                 let as_leader = leader.is_some_and(|leader| self.raft.is_me(leader.id));
                 // Taken before the round starts: a read that arrives later may have to see a newer commit index.
@@ -29,26 +33,35 @@ impl<E: Environment> ReadIndex<E> {
                 if reads.is_empty() {
                     break;
                 }
-                match self.round(&mut own, leader).await {
-                    Some(read) => self.reads.confirmed(reads, read),
-                    None => {
-                        self.reads.requeue(reads);
-                        // The regular sweep does not see the reads that take part in a round, so they are swept here.
-                        self.reads.sweep(self.raft.request_timeout());
-                        E::sleep(RETRY_DELAY).await;
-                    }
-                }
+                let this = self.clone();
+                self.raft.spawn(async move {
+                    this.confirm(reads, leader).await;
+                    drop(permit);
+                });
+            }
+        }
+    }
+
+    /// Runs a round for these reads. If it fails, they wait for another.
+    async fn confirm(&self, reads: Vec<WaitingRead>, leader: Option<VotedLeader>) {
+        match self.round(leader).await {
+            Some(read) => self.reads.confirmed(reads, read),
+            None => {
+                E::sleep(RETRY_DELAY).await;
+                self.reads.requeue(reads);
+                // The regular sweep does not see the reads that take part in a round, so they are swept here.
+                self.reads.sweep(self.raft.request_timeout());
             }
         }
     }
 
     /// The newest committed entry, as known to a leader that a majority has confirmed since the call. None if there is no
     /// such leader now.
-    async fn round(&self, own: &mut Rounds<E>, leader: Option<VotedLeader>) -> Option<Position> {
+    async fn round(&self, leader: Option<VotedLeader>) -> Option<Position> {
         let leader = leader?;
         let time_limit = self.raft.election_timeout();
         if self.raft.is_me(leader.id) {
-            return E::timeout(time_limit, Box::pin(own.confirm())).await.ok()?;
+            return E::timeout(time_limit, Box::pin(self.raft.confirm())).await.ok()?;
         }
         self.ask_leader(leader).await
     }

@@ -1,12 +1,18 @@
-//! Writes do not wait for the commit of earlier ones, up to a limit.
+//! Writes and reads do not wait for the end of earlier ones, up to a limit.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use kvorum_proto::peer::message::Body;
+use kvorum_types::MemberId;
 
 use crate::harness::files::is_log_sync;
-use crate::harness::{Cluster, Gate, Node, Plan, body_of, pause, simulate};
+use crate::harness::{Cluster, Gate, Node, Plan, body_of, pause, simulate, spawn};
 
 /// The most entries that a member has in flight.
 const ENTRIES_MAX: u64 = 32;
+/// The most rounds for reads that a member runs at a time.
+const ROUNDS_MAX: u64 = 4;
 
 fn last_index(node: &Node) -> u64 {
     node.member.status().last_index.expect("it has a log")
@@ -77,6 +83,68 @@ fn puts_go_on_while_the_leaders_own_sync_hangs() {
         }
         assert!(leader.member.status().is_leader);
         syncs.open();
+        cluster.stop().await;
+    });
+}
+
+/// Counts the requests for a read index or a confirmation that `is_counted` accepts by sender and receiver.
+fn count_questions<F: Fn(MemberId, MemberId) -> bool + Send + 'static>(
+    cluster: &Cluster,
+    is_counted: F,
+) -> impl Fn() -> u64 + use<F> {
+    let count = Arc::new(AtomicU64::new(0));
+    let counter = count.clone();
+    cluster.network.observe(move |from, to, _, message| {
+        let is_question = match body_of(message) {
+            Body::ReadIndexRequest(_) => true,
+            Body::VoteRequest(request) => request.confirm_leader,
+            _ => false,
+        };
+        counter.fetch_add((is_question && is_counted(from, to)).into(), Ordering::Relaxed);
+    });
+    move || count.load(Ordering::Relaxed)
+}
+
+#[test]
+fn a_read_begins_its_round_while_earlier_rounds_wait() {
+    simulate(|| async {
+        let cluster = Cluster::start(Plan::members(3)).await;
+        cluster.all_serve().await;
+        let leader = cluster.leader().await;
+        let follower = cluster.other_than(leader);
+        let id = follower.id;
+        let asked = count_questions(&cluster, move |from, _| from == id);
+        cluster.network.hold(leader, id);
+        let mut reads = Vec::new();
+        for count in 1..ROUNDS_MAX + 4 {
+            let member = follower.member.clone();
+            reads.push(spawn(async move { member.read_barrier().await }));
+            pause().await;
+            assert_eq!(asked(), count.min(ROUNDS_MAX));
+        }
+        cluster.network.release(leader, id);
+        for read in reads {
+            read.await.expect("no panic").expect("a barrier");
+        }
+        assert_eq!(asked(), ROUNDS_MAX + 1, "the others share a round");
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn questions_do_not_pile_up_at_a_member_that_does_not_answer() {
+    simulate(|| async {
+        let cluster = Cluster::start(Plan::members(3)).await;
+        cluster.all_serve().await;
+        let leader = cluster.node(cluster.leader().await);
+        let silent = cluster.other_than(leader.id).id;
+        cluster.network.hold(silent, leader.id);
+        let asked = count_questions(&cluster, move |_, to| to == silent);
+        for _ in 0..20 {
+            assert_eq!(leader.get("key").await, None);
+        }
+        assert!((1..=ROUNDS_MAX).contains(&asked()), "{} questions", asked());
+        cluster.network.release(silent, leader.id);
         cluster.stop().await;
     });
 }

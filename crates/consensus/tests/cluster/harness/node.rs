@@ -13,7 +13,9 @@ use kvorum_types::MemberId;
 use tokio::sync::watch;
 
 use super::files::{MEMBER, WAL};
-use super::{CLUSTER, Gate, JoinHandle, Network, Plan, eventually, get_here, pause, put, sleep, spawn};
+use super::{
+    CLUSTER, Gate, JoinHandle, Network, Plan, eventually, get_here, pause, put, sleep, spawn,
+};
 
 pub struct Node {
     pub id: MemberId,
