@@ -118,5 +118,7 @@ pub fn of_message(body: &Body) -> u32 {
         | Body::JoinReply(_)
         | Body::ReportRequest(_)
         | Body::Report(_) => 2,
+        // Negotiated for each connection.
+        Body::Notice(_) => 0,
     }
 }

@@ -36,6 +36,7 @@ use crate::peers::messages::{
     Entry, Node, Payload, TypeConfig, Vote, codec, compression, log_id, membership,
 };
 use crate::peers::{Addresses, Greeter, Peers};
+use crate::raft::SyncReports;
 use crate::raft::adapters::{Network, NetworkFactory};
 use crate::storage::{ApplierHandle, checkpoints, snapshot_receive};
 
@@ -58,8 +59,9 @@ pub fn message(bytes: Bytes) -> Result<Bytes, Box<dyn Error>> {
     let (id, body) = codec::decode(bytes)?;
     match body {
         Body::AppendRequest(append) => {
+            let synced = append.leader_synced.map(codec::position_from_wire);
             let request = codec::append_from_wire::<TokioRuntime>(append)?;
-            Ok(codec::encode_append(id, &request, None).concat().into())
+            Ok(codec::encode_append(id, &request, synced, None).concat().into())
         }
         Body::VoteRequest(vote) => {
             let pre_vote = vote.pre_vote;
@@ -95,7 +97,7 @@ fn reply(body: Body) -> Result<Body, Box<dyn Error>> {
                 Outcome::HigherVote(higher) => Outcome::HigherVote(vote(Some(higher))?),
                 outcome => outcome,
             };
-            Body::AppendReply(peer::AppendReply { outcome: Some(outcome) })
+            Body::AppendReply(peer::AppendReply { outcome: Some(outcome), ..reply })
         }
         Body::VoteReply(reply) => {
             let vote = Some(vote(reply.vote)?);
@@ -170,6 +172,7 @@ fn factory(answers: Vec<Bytes>) -> NetworkFactory<Script> {
         Greeter::new(1, None, transfers.warnings.clone(), transfers.clock.clone(), PATIENCE);
     NetworkFactory {
         has_proposals: Arc::new(|| false),
+        sync_reports: Arc::new(SyncReports::new(Arc::default())),
         peers: Arc::new(Peers::new(transport, addresses, greeter, PATIENCE)),
         transfers,
         applier: ApplierHandle::new(Notifier::default()),
@@ -217,7 +220,7 @@ fn append_reply(result: StreamAppendResult<Config>) -> peer::AppendReply {
         Err(StreamAppendError::Conflict(_)) => Outcome::Conflict(true),
         Err(StreamAppendError::HigherVote(vote)) => Outcome::HigherVote(codec::vote_to_wire(&vote)),
     };
-    peer::AppendReply { outcome: Some(outcome) }
+    peer::AppendReply { outcome: Some(outcome), takes_notices: false }
 }
 
 /// A transport whose connections return the same replies to every request.

@@ -2,18 +2,22 @@
 
 use std::pin::pin;
 use std::task::Poll;
+use std::time::Duration;
 
 use futures_util::future::{BoxFuture, FutureExt, ready};
 use kvorum_proto::peer;
 use kvorum_proto::peer::message::Body;
-use kvorum_types::MemberId;
-use tokio::sync::mpsc;
+use kvorum_types::{MemberId, Position};
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use parking_lot::Mutex;
+use tokio::sync::{Notify, mpsc};
 use tokio::task::coop::unconstrained;
 
 use super::peer_service::{AppendResponse, PeerService};
-use crate::environment::{Environment, PipeRx, PipeTx};
-use crate::peers::messages::{CodecError, codec};
+use crate::environment::{Environment, PipeRx, PipeTx, Runtime};
+use crate::peers::messages::{CodecError, Entry, TypeConfig, Vote, codec, log_id, position};
 use crate::peers::{Rx, Tx};
+use crate::raft::Syncs;
 
 /// The most appends of one connection in Raft at a time.
 const APPENDS_MAX: usize = 64;
@@ -21,58 +25,146 @@ const APPENDS_MAX: usize = 64;
 /// Raft's answer to an append; none if Raft has stopped.
 type Appended<R> = BoxFuture<'static, Option<AppendResponse<R>>>;
 
+/// An append that waits for Raft's answer.
+struct Pending<R: Runtime> {
+    id: u64,
+    vote: Vote,
+    /// The last entry that a success acknowledges.
+    last: Option<Position>,
+    appended: Appended<R>,
+}
+
+/// The state that the three parts of a connection share.
+#[derive(Default)]
+struct Connection {
+    syncs: Mutex<Syncs>,
+    /// Notified when `syncs` has changed.
+    synced: Notify,
+    /// The time of the leader's last message.
+    received_at: Mutex<Duration>,
+}
+
+impl Connection {
+    fn record_report(&self, leader_synced: Option<peer::LogId>) {
+        if let Some(synced) = leader_synced {
+            self.syncs.lock().record_report(codec::position_from_wire(synced));
+            self.synced.notify_one();
+        }
+    }
+}
+
 impl<E: Environment> PeerService<E> {
-    pub(super) async fn serve_appends(&self, from: MemberId, mut tx: Tx<E>, mut rx: Rx<E>) {
-        let (pending_tx, mut pending) = mpsc::channel::<(u64, Appended<E::Runtime>)>(APPENDS_MAX);
-        // Appends are pipelined: one half hands them to Raft as they come, and the other replies in the same order.
-        let feeding = async {
-            while let Ok(Some(message)) = rx.receive().await {
-                let (id, append) = match codec::decode(message) {
-                    Ok((id, Body::AppendRequest(append))) => (id, append),
-                    Ok(_) => return self.warn_unreadable(from, &CodecError::Missing("an append")),
-                    Err(error) => return self.warn_unreadable(from, &error),
-                };
-                let appended = match self.feed(append).await {
-                    Ok(Some(appended)) => appended,
-                    // Closed without an answer: the peer tries again.
-                    Ok(None) => return,
-                    Err(error) => return self.warn_unreadable(from, &error),
-                };
-                if pending_tx.send((id, appended)).await.is_err() {
-                    return;
-                }
+    /// Appends are pipelined: one part hands them to Raft as they come, and another replies in the same order.
+    pub(super) async fn serve_appends(&self, from: MemberId, tx: Tx<E>, rx: Rx<E>) {
+        let (pending_tx, pending) = mpsc::channel(APPENDS_MAX);
+        let connection = Connection::default();
+        let receiving = async {
+            if let Err(error) = self.receive_appends(rx, pending_tx, &connection).await {
+                self.warn_unreadable(from, &error);
             }
         };
-        let answering = async {
-            while let Some((id, appended)) = pending.recv().await {
-                let Some(response) = appended.await else { return };
-                let reply = self.append_reply(response);
-                if tx.send(&[codec::encode(id, Body::AppendReply(reply))]).await.is_err() {
-                    return;
+        let replying = self.reply_to_appends(tx, pending, &connection);
+        let committing = self.commit_early(&connection);
+        E::Runtime::select3(Box::pin(receiving), Box::pin(replying), Box::pin(committing)).await;
+    }
+
+    async fn receive_appends(
+        &self,
+        mut rx: Rx<E>,
+        pending: mpsc::Sender<Pending<E::Runtime>>,
+        connection: &Connection,
+    ) -> Result<(), CodecError> {
+        while let Ok(Some(message)) = rx.receive().await {
+            *connection.received_at.lock() = self.raft.now();
+            let (id, append) = match codec::decode(message)? {
+                (id, Body::AppendRequest(append)) => (id, append),
+                (_, Body::Notice(notice)) => {
+                    let vote = codec::vote_from_wire(notice.vote)?;
+                    if let Some(committed) = notice.leader_commit {
+                        self.commit(vote, codec::position_from_wire(committed));
+                    }
+                    connection.record_report(notice.leader_synced);
+                    continue;
                 }
+                _ => return Err(CodecError::Missing("an append")),
+            };
+            connection.record_report(append.leader_synced);
+            let request = codec::append_from_wire::<E::Runtime>(append)?;
+            let vote = request.vote;
+            let prev = request.prev_log_id.as_ref().map(position);
+            let last = request.entries.last().map(Entry::position).or(prev);
+            // Closed without an answer: the peer tries again.
+            let Some(appended) = self.feed(request).await else { break };
+            if pending.send(Pending { id, vote, last, appended }).await.is_err() {
+                break;
             }
-        };
-        E::select2(Box::pin(feeding), Box::pin(answering)).await;
+        }
+        Ok(())
+    }
+
+    async fn reply_to_appends(
+        &self,
+        mut tx: Tx<E>,
+        mut pending: mpsc::Receiver<Pending<E::Runtime>>,
+        connection: &Connection,
+    ) {
+        while let Some(Pending { id, vote, last, appended }) = pending.recv().await {
+            let Some(response) = appended.await else { return };
+            if let (AppendEntriesResponse::Success, Some(last)) = (&response, last) {
+                connection.syncs.lock().record_acknowledged(vote, last);
+                connection.synced.notify_one();
+            }
+            let reply = self.append_reply(response);
+            if tx.send(&[codec::encode(id, Body::AppendReply(reply))]).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Commits the entries that the leader and this member have both synced. `raft::sync_reports` says why it may.
+    async fn commit_early(&self, connection: &Connection) {
+        loop {
+            connection.synced.notified().await;
+            let Some((vote, entry)) = connection.syncs.lock().take_common() else { continue };
+            // Raft takes the commit for a message of the leader. After a slow sync that would put off an election.
+            let silence = self.raft.now().saturating_sub(*connection.received_at.lock());
+            if silence < self.raft.heartbeat_interval()
+                && self.raft.log.committed() < Some(entry)
+                && self.raft.is_quorum_with(vote).await
+            {
+                self.commit(vote, entry);
+            }
+        }
+    }
+
+    /// Tells Raft of a committed entry, by an empty append with the leader's vote.
+    fn commit(&self, vote: Vote, entry: Position) {
+        let leader_commit = Some(log_id(entry));
+        let mut request =
+            AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit };
+        if self.may_take(&mut request) {
+            // The first poll queues it. The answer would wait for the syncs of later entries, and nobody needs it.
+            drop(unconstrained(self.raft.openraft.append_entries(request)).now_or_never());
+        }
     }
 
     /// Hands an append to Raft, in the order of the calls. Returns Raft's future answer, or none if the log has
     /// no space for the entries, or must not have them.
     async fn feed(
         &self,
-        append: peer::AppendRequest,
-    ) -> Result<Option<Appended<E::Runtime>>, CodecError> {
+        mut request: AppendEntriesRequest<TypeConfig<E::Runtime>>,
+    ) -> Option<Appended<E::Runtime>> {
         debug_assert!(self.raft.is_admitted(), "{} takes entries unadmitted", self.raft.id);
-        let mut request = codec::append_from_wire::<E::Runtime>(append)?;
         if self.stops_as_split(&request)
             || !self.writer.reserve_for_entries(&mut request.entries).await
         {
-            return Ok(None);
+            return None;
         }
         // No snapshot is installed while this guard lives.
         let in_flight = self.snapshots.feed.clone().read_owned().await;
         // Checked under the guard, because `delete_state` sets the flag under the write lock.
         if !self.may_take(&mut request) {
-            return Ok(None);
+            return None;
         }
         let openraft = self.raft.openraft.clone();
         let mut appended: Appended<E::Runtime> = Box::pin(async move {
@@ -88,9 +180,9 @@ impl<E: Environment> PeerService<E> {
             Poll::Ready(pin!(unconstrained(appended.as_mut())).poll(context))
         })
         .await;
-        Ok(Some(match first {
+        Some(match first {
             Poll::Ready(response) => ready(response).boxed(),
             Poll::Pending => appended,
-        }))
+        })
     }
 }

@@ -171,7 +171,7 @@ impl<E: Environment> PeerService<E> {
                 Outcome::HigherVote(codec::vote_to_wire(&vote))
             }
         };
-        peer::AppendReply { outcome: Some(outcome) }
+        peer::AppendReply { outcome: Some(outcome), takes_notices: true }
     }
 
     /// Serves the requests of a connection, or keeps it for requests of this member if the peer offers it for that.

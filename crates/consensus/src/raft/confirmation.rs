@@ -10,13 +10,19 @@
 //! Suppose that a later leader has acknowledged a write before the round began. A majority voted for that leader and
 //! saved its votes before the election was won. Each configuration differs from the one before it by one step, so this
 //! majority and the one that answers the round share a member. That member saved a later vote before it was asked, and
-//! its answer shows it. Therefore no later leader had acknowledged anything, and everything acknowledged before the
-//! round is covered by the commit index read at its beginning. That index is used only if its entry is of the leader's
+//! its answer shows it. Therefore no later leader had acknowledged anything, and everything that this leader had
+//! committed is covered by the commit index read at its beginning. That index is used only if its entry is of the leader's
 //! own term: before that, the leader does not know what earlier leaders committed.
 //!
 //! A vote survives a restart, so a restarted voter gives the same answer. Members that are not yet allowed to vote give
 //! no answer. No answer waits for a disk: a vote that is being saved counts as saved. Rounds may overlap: each has requests of
 //! its own.
+//!
+//! # Reported syncs
+//!
+//! A follower may have acknowledged a write that the leader has not committed yet ([`super::sync_reports`]). So a round also
+//! waits for the commit of every sync that was reported at its beginning. A follower commits only what it has synced itself, so
+//! its answer can lower that bound. Then reads go on while no follower's disk takes entries.
 //!
 //! # Requests from followers
 //!
@@ -51,6 +57,14 @@ const RETRY_DELAY: Duration = Duration::from_millis(10);
 
 /// Size of the queue of answers. It holds one per peer at most.
 const ANSWERS_MAX: usize = 64;
+
+/// The entry that a read has to wait for.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum ReadPosition {
+    Committed(Position),
+    /// The leader has reported its sync, and may never commit it.
+    Reported(Position),
+}
 
 /// The time at which each other member last confirmed this leader.
 ///
@@ -133,27 +147,32 @@ impl<E: Environment> RaftMember<E> {
     /// Answers a leader's request for confirmation with the newest vote that this member has saved or is saving.
     pub(crate) fn confirmation_reply(&self) -> peer::VoteReply {
         let vote = self.log.vote().as_ref().map(codec::log_vote_to_wire);
-        peer::VoteReply { vote, granted: false, last: None }
+        peer::VoteReply { vote, granted: false, last: None, synced_index: self.log.durable_index() }
     }
 
-    /// Answers a follower's request for the commit index without asking other members. Returns the newest committed entry
-    /// if this member leads and the two of them are a majority. `vote` is the newest vote that the follower had saved when
+    /// Answers a follower's request for the commit index without asking other members. None unless
+    /// this member leads and the two of them are a majority. `vote` is the newest vote that the follower had saved when
     /// it asked.
     pub(crate) async fn confirm_with_follower(
         &self,
         follower: MemberId,
         vote: Option<peer::Vote>,
-    ) -> Option<Position> {
+    ) -> Option<ReadPosition> {
         let asker = (follower, vote?.term);
         let start = self.openraft.with_raft_state(RoundStart::of::<E::Runtime>).await.ok()??;
         let own_term = self.log.vote().map_or(0, |vote| vote.term);
-        start.confirmed_by([(self.id, own_term), asker])
+        let committed = start.confirmed_by([(self.id, own_term), asker])?;
+        let reported = self.sync_reports.after(committed).into_values().max();
+        Some(reported.map_or(ReadPosition::Committed(committed), ReadPosition::Reported))
     }
 
-    /// Runs a round and returns the newest entry that was committed when it began. None if this member does not lead,
-    /// has committed nothing in its term yet, or too many voters have voted for a later leader.
+    /// Runs a round and returns a committed entry that covers all writes acknowledged before it began. None if this member does
+    /// not lead, has committed nothing in its term yet, or too many voters have voted for a later leader. None also if a
+    /// reported entry is not committed soon.
     pub(crate) async fn confirm(self: &Arc<Self>) -> Option<Position> {
         let start = self.openraft.with_raft_state(RoundStart::of::<E::Runtime>).await.ok()??;
+        let reports = start.committed.map(|committed| self.sync_reports.after(committed));
+        let mut reports = reports.unwrap_or_default();
         let own_term = self.log.vote().map_or(0, |vote| vote.term);
         // True for members that have not voted for a later leader, false for those that have.
         let mut confirmed_by_id = BTreeMap::from([(self.id, own_term <= start.term)]);
@@ -167,8 +186,16 @@ impl<E: Environment> RaftMember<E> {
             }
             let answer = answers.recv().await?;
             confirmed_by_id.insert(answer.by, answer.voted_term <= start.term);
+            answer.limit(&mut reports);
         }
-        start.committed
+        let committed = start.committed?;
+        while let Some(reported) = reports.values().copied().max().filter(|it| *it > committed) {
+            match E::select2(pin!(self.is_committed_soon(reported)), pin!(answers.recv())).await {
+                Select2::First(is_committed) => return is_committed.then_some(reported),
+                Select2::Second(answer) => answer?.limit(&mut reports),
+            }
+        }
+        Some(committed)
     }
 
     /// The members to ask: every other voter, and learners that were not asked for a while, to keep their state up to
@@ -226,9 +253,11 @@ impl<E: Environment> RaftMember<E> {
         let peer = self.peers.get(by);
         let asking = peer.control.call::<E::Runtime>(question);
         match E::timeout(self.election_timeout(), Box::pin(asking)).await {
-            Ok(Ok(Body::VoteReply(reply))) => {
-                Some(Answer { by, voted_term: reply.vote.map_or(0, |vote| vote.term) })
-            }
+            Ok(Ok(Body::VoteReply(reply))) => Some(Answer {
+                by,
+                voted_term: reply.vote.map_or(0, |vote| vote.term),
+                synced_index: reply.synced_index,
+            }),
             Ok(_) | Err(_) => None,
         }
     }
@@ -261,11 +290,16 @@ impl RoundStart {
     }
 
     fn is_majority(&self, among: impl Fn(MemberId) -> bool) -> bool {
-        let configs = self.membership.get_joint_config();
-        configs.iter().all(|voters| {
-            voters.iter().filter(|id| among(MemberId(**id))).count() > voters.len() / 2
-        })
+        is_majority(&self.membership, among)
     }
+}
+
+/// True if the voters for which `among` holds are a majority, in both halves of a joint configuration.
+pub(super) fn is_majority(membership: &Membership, among: impl Fn(MemberId) -> bool) -> bool {
+    membership
+        .get_joint_config()
+        .iter()
+        .all(|voters| voters.iter().filter(|id| among(MemberId(**id))).count() > voters.len() / 2)
 }
 
 /// A peer's answer in a round.
@@ -273,6 +307,18 @@ struct Answer {
     by: MemberId,
     /// The term of the peer's newest vote.
     voted_term: u64,
+    /// The last entry that the peer has synced. None if it does not tell.
+    synced_index: Option<u64>,
+}
+
+impl Answer {
+    /// Lowers the report to this peer to the last entry that it can have committed. Its commit index would not do: that may
+    /// go back in a crash.
+    fn limit(&self, reports: &mut BTreeMap<MemberId, Position>) {
+        if let Some((reported, synced_index)) = reports.get_mut(&self.by).zip(self.synced_index) {
+            reported.index = reported.index.min(synced_index);
+        }
+    }
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ mod leadership;
 mod member;
 mod progress;
 mod status;
+mod sync_reports;
 mod view;
 
 use std::sync::Arc;
@@ -19,10 +20,11 @@ use self::adapters::SoleMember;
 use crate::environment::{Environment, Settings, Stop};
 use crate::peers::{OwnHistory, Peers};
 
-pub(crate) use self::confirmation::Confirmations;
+pub(crate) use self::confirmation::{Confirmations, ReadPosition};
 pub(crate) use self::leadership::LeadershipTracker;
 pub(crate) use self::progress::Progress;
 pub use self::status::{Leadership, Status};
+pub(crate) use self::sync_reports::{SyncReports, Syncs};
 pub(crate) use self::view::{OpenRaft, VotedLeader};
 
 /// This member in its Raft group: openraft, its log and state, its connections, and what it knows of the leader.
@@ -38,6 +40,7 @@ pub(crate) struct RaftMember<E: Environment> {
     pub(crate) sole_member: Arc<SoleMember>,
     pub(crate) leadership: LeadershipTracker,
     pub(crate) confirmations: Confirmations,
+    pub(crate) sync_reports: Arc<SyncReports>,
     pub(crate) progress: Progress,
     pub(crate) stop: Arc<Stop>,
     /// True once this member answers leaders and candidates. A member with an unused log waits until its peers have

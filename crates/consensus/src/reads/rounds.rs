@@ -13,7 +13,7 @@ use super::queue::WaitingRead;
 use crate::environment::Environment;
 use crate::peers::ROUNDS_MAX;
 use crate::peers::messages::codec;
-use crate::raft::VotedLeader;
+use crate::raft::{ReadPosition, VotedLeader};
 
 /// The delay between a failed round and the next one.
 const RETRY_DELAY: Duration = Duration::from_millis(10);
@@ -67,19 +67,42 @@ impl<E: Environment> ReadIndex<E> {
     }
 
     async fn ask_leader(&self, leader: VotedLeader) -> Option<Position> {
+        let mut read = self.request_index(leader, true).await?;
+        // This member usually commits a reported entry before the leader does. If a disk hangs or the leader has changed, it
+        // may never do so.
+        if let ReadPosition::Reported(entry) = read {
+            if self.raft.is_committed_soon(entry).await {
+                return Some(entry);
+            }
+            read = self.request_index(leader, false).await?;
+        }
+        match read {
+            ReadPosition::Committed(entry) => Some(entry),
+            ReadPosition::Reported(_) => None,
+        }
+    }
+
+    async fn request_index(
+        &self,
+        leader: VotedLeader,
+        takes_uncommitted: bool,
+    ) -> Option<ReadPosition> {
         // The vote lets the leader count this request towards its quorum, so only an admitted member sends it.
         let vote = self.raft.confirmation_reply().vote.filter(|_| self.raft.is_admitted());
-        let question = Body::ReadIndexRequest(peer::ReadIndexRequest { vote });
-        match self.raft.ask_leader(leader, question).await? {
-            Body::ReadIndexReply(peer::ReadIndexReply { confirmed: true, read }) => {
-                let read = codec::position_from_wire(read?);
-                // After a split, this index may hold another entry here. The next append stops this member.
-                let has_split =
-                    self.raft.history.is_contradicted(leader.term, std::iter::once(read));
-                (!has_split).then_some(read)
-            }
-            _ => None,
+        let question = Body::ReadIndexRequest(peer::ReadIndexRequest { vote, takes_uncommitted });
+        let Body::ReadIndexReply(reply) = self.raft.ask_leader(leader, question).await? else {
+            return None;
+        };
+        let read = codec::position_from_wire(reply.read.filter(|_| reply.confirmed)?);
+        // After a split, this index may hold another entry here. The next append stops this member.
+        if self.raft.history.is_contradicted(leader.term, std::iter::once(read)) {
+            return None;
         }
+        Some(if reply.is_uncommitted {
+            ReadPosition::Reported(read)
+        } else {
+            ReadPosition::Committed(read)
+        })
     }
 
     /// Handles a follower's request for the index that its reads must wait for.
@@ -88,17 +111,20 @@ impl<E: Environment> ReadIndex<E> {
         follower: MemberId,
         request: peer::ReadIndexRequest,
     ) -> peer::ReadIndexReply {
-        let leads = self.raft.leading_term().is_some();
+        if self.raft.leading_term().is_none() {
+            return peer::ReadIndexReply::default();
+        }
         // If the leader and the asking follower are a quorum, no round is needed.
-        let read = if !leads {
-            None
-        } else if let Some(read) = self.raft.confirm_with_follower(follower, request.vote).await {
-            Some(read)
-        } else {
-            self.reads.index_for_follower().await
+        let direct = self.raft.confirm_with_follower(follower, request.vote).await;
+        let (read, is_uncommitted) = match direct {
+            Some(ReadPosition::Committed(entry)) => (Some(entry), false),
+            Some(ReadPosition::Reported(entry)) if request.takes_uncommitted => (Some(entry), true),
+            Some(ReadPosition::Reported(_)) | None => {
+                (self.reads.index_for_follower().await, false)
+            }
         };
         let read = read.map(codec::position_to_wire);
-        peer::ReadIndexReply { confirmed: read.is_some(), read }
+        peer::ReadIndexReply { confirmed: read.is_some(), read, is_uncommitted }
     }
 
     /// The newest committed entry, from a leader that a majority confirms now; none if there is no such leader.

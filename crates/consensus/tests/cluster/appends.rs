@@ -47,6 +47,7 @@ impl Leader {
             prev: Some(prev),
             leader_commit: None,
             entries: vec![entry],
+            leader_synced: None,
         };
         let id = self.next_id;
         self.next_id += 1;
@@ -102,9 +103,12 @@ fn a_commit_index_is_sent_although_the_next_entry_is_late() {
         let sent_commit = Arc::new(AtomicU64::new(0));
         let noted = sent_commit.clone();
         cluster.network.observe(move |_, _, channel, message| {
-            if let (Channel::Append, Body::AppendRequest(append)) = (channel, body_of(message)) {
-                noted.fetch_max(append.leader_commit.map_or(0, |at| at.index), Ordering::SeqCst);
-            }
+            let commit = match (channel, body_of(message)) {
+                (Channel::Append, Body::AppendRequest(append)) => append.leader_commit,
+                (_, Body::Notice(notice)) => notice.leader_commit,
+                _ => None,
+            };
+            noted.fetch_max(commit.map_or(0, |at| at.index), Ordering::SeqCst);
         });
         let followers = cluster.ids().into_iter().filter(|id| *id != leader.id);
         followers.clone().for_each(|id| cluster.network.hold(id, leader.id));

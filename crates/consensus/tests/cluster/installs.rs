@@ -67,6 +67,7 @@ fn append(
         prev: Some(before),
         leader_commit: commit.map(|index| peer::LogId { term, index }),
         entries: range.map(entry).collect(),
+        leader_synced: None,
     };
     let message = peer::Message { id: 1, body: Some(Body::AppendRequest(request)) };
     Bytes::from(message.encode_to_vec())

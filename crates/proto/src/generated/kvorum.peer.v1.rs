@@ -479,7 +479,7 @@ pub struct Message {
     pub id: u64,
     #[prost(
         oneof = "message::Body",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35"
     )]
     pub body: ::core::option::Option<message::Body>,
 }
@@ -553,6 +553,8 @@ pub mod message {
         ReportRequest(super::ReportRequest),
         #[prost(message, tag = "34")]
         Report(::prost::alloc::boxed::Box<super::Report>),
+        #[prost(message, tag = "35")]
+        Notice(super::Notice),
     }
 }
 /// Precedes the first Message in each direction of a connection, and the first after each new leadership, in the same frame.
@@ -704,6 +706,10 @@ pub struct VoteReply {
     pub granted: bool,
     #[prost(message, optional, tag = "3")]
     pub last: ::core::option::Option<LogId>,
+    /// Only in the reply to `confirm_leader`: the index of the last entry that the replying member has synced. Absent before
+    /// version 0.4.0.
+    #[prost(uint64, optional, tag = "4")]
+    pub synced_index: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LogEntry {
@@ -732,10 +738,28 @@ pub struct AppendRequest {
     /// Empty in a heartbeat.
     #[prost(message, repeated, tag = "4")]
     pub entries: ::prost::alloc::vec::Vec<LogEntry>,
+    /// A sync report, as in a Notice.
+    #[prost(message, optional, tag = "5")]
+    pub leader_synced: ::core::option::Option<LogId>,
+}
+/// A leader's progress. Sent on the append lane to a follower that takes notices, and not answered.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Notice {
+    #[prost(message, optional, tag = "1")]
+    pub vote: ::core::option::Option<Vote>,
+    /// A new commit index, if there is one.
+    #[prost(message, optional, tag = "2")]
+    pub leader_commit: ::core::option::Option<LogId>,
+    /// A sync report: the leader has synced its log up to this entry of its own term. Every later read index covers it.
+    #[prost(message, optional, tag = "3")]
+    pub leader_synced: ::core::option::Option<LogId>,
 }
 /// The result of an append.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AppendReply {
+    /// The replying member understands a Notice on this connection. Never set before version 0.4.0.
+    #[prost(bool, tag = "5")]
+    pub takes_notices: bool,
     #[prost(oneof = "append_reply::Outcome", tags = "1, 3, 4")]
     pub outcome: ::core::option::Option<append_reply::Outcome>,
 }
@@ -967,6 +991,9 @@ pub struct ReadIndexRequest {
     /// leader.
     #[prost(message, optional, tag = "1")]
     pub vote: ::core::option::Option<Vote>,
+    /// The reply may name an entry that is not committed yet. Never set before version 0.4.0.
+    #[prost(bool, tag = "2")]
+    pub takes_uncommitted: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadIndexReply {
@@ -977,6 +1004,9 @@ pub struct ReadIndexReply {
     /// The requesting member must have applied this entry before it answers its reads.
     #[prost(message, optional, tag = "2")]
     pub read: ::core::option::Option<LogId>,
+    /// The leader has reported the sync of `read` and has not committed it. It may never do so.
+    #[prost(bool, tag = "3")]
+    pub is_uncommitted: bool,
 }
 /// Lease operations for a follower's clients that only the leader can perform, because it alone tracks the expiry of
 /// leases.

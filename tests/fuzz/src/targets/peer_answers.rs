@@ -30,7 +30,9 @@ pub fn peer_answers(bytes: &[u8]) {
     let read: Vec<(u64, Body)> = read.collect();
     let first = read.iter().find(|(id, _)| *id == 1).map(|(_, body)| body);
     let vote = match first {
-        Some(Body::VoteReply(reply)) if is_whole(reply.vote) => Some(*reply),
+        Some(Body::VoteReply(reply)) if is_whole(reply.vote) => {
+            Some(VoteReply { synced_index: None, ..*reply })
+        }
         _ => None,
     };
     let heartbeat = match first {
@@ -53,7 +55,7 @@ fn outcome(reply: &AppendReply, has_entry_before: bool) -> Option<AppendReply> {
         Outcome::HigherVote(vote) if is_whole(Some(vote)) => Outcome::HigherVote(vote),
         Outcome::Conflict(_) | Outcome::HigherVote(_) => return None,
     };
-    Some(AppendReply { outcome: Some(outcome) })
+    Some(AppendReply { outcome: Some(outcome), takes_notices: false })
 }
 
 /// The accepted answers to appends, which have the ids from 1 on. Any answer but a success ends them.
@@ -76,12 +78,14 @@ fn appends(read: &[(u64, Body)]) -> Vec<AppendReply> {
 
 /// The initial inputs.
 pub fn seeds() -> Vec<Vec<u8>> {
-    let append = |outcome| Body::AppendReply(AppendReply { outcome: Some(outcome) });
+    let append =
+        |outcome| Body::AppendReply(AppendReply { outcome: Some(outcome), takes_notices: true });
     let higher = Vote { term: 9, candidate: 2, has_candidate: true, committed: true };
     let vote = VoteReply {
         vote: Some(Vote { term: 3, candidate: 1, has_candidate: true, committed: false }),
         granted: true,
         last: Some(LogId { term: 2, index: 6 }),
+        synced_index: None,
     };
     let all = [
         vec![(1, Body::VoteReply(vote))],

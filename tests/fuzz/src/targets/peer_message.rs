@@ -44,7 +44,8 @@ pub fn seeds() -> Vec<Vec<u8>> {
         entry(9, 2, &samples::membership()),
         squeezed,
     ];
-    let append = AppendRequest { vote, prev: at(6), leader_commit: at(4), entries };
+    let append =
+        AppendRequest { vote, prev: at(6), leader_commit: at(4), entries, leader_synced: at(5) };
     let chunk = SnapshotChunk {
         number: 0,
         bytes: Bytes::from_static(b"chunk"),
@@ -59,15 +60,21 @@ pub fn seeds() -> Vec<Vec<u8>> {
         Body::SnapshotChunk(chunk),
         Body::SnapshotAck(SnapshotAck { next_number: 3, ..SnapshotAck::default() }),
         Body::SnapshotHeader(SnapshotHeader { term: 1, index: 2, bytes: 3, ..Default::default() }),
-        Body::AppendReply(AppendReply { outcome: Some(append_reply::Outcome::Success(true)) }),
+        Body::AppendReply(AppendReply {
+            outcome: Some(append_reply::Outcome::Success(true)),
+            takes_notices: true,
+        }),
         Body::ForwardRequest(ForwardRequest {
             entry: Bytes::from_static(b"entry"),
             ..Default::default()
         }),
-        Body::ReadIndexRequest(ReadIndexRequest { vote }),
+        Body::ReadIndexRequest(ReadIndexRequest { vote, takes_uncommitted: true }),
         Body::ProbeRequest(ProbeRequest { member_id: 9, ..Default::default() }),
-        Body::VoteReply(VoteReply { vote, granted: true, last: at(6) }),
-        Body::AppendReply(AppendReply { outcome: vote.map(append_reply::Outcome::HigherVote) }),
+        Body::VoteReply(VoteReply { vote, granted: true, last: at(6), synced_index: Some(5) }),
+        Body::AppendReply(AppendReply {
+            outcome: vote.map(append_reply::Outcome::HigherVote),
+            takes_notices: false,
+        }),
         Body::SnapshotAck(SnapshotAck { installed: true, vote, ..SnapshotAck::default() }),
     ];
     let encode = |(id, body)| Message { id, body: Some(body) }.encode_to_vec();

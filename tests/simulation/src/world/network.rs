@@ -335,6 +335,7 @@ fn may_repeat(message: &Bytes) -> bool {
         Some(
             Body::VoteRequest(_)
                 | Body::AppendRequest(_)
+                | Body::Notice(_)
                 | Body::ProbeRequest(_)
                 | Body::ReadIndexRequest(_)
         )

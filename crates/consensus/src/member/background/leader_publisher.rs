@@ -54,6 +54,7 @@ impl<E: Environment> LeaderPublisher<E> {
             self.raft.leadership.publish(leadership);
             self.report_to_sole_member(leading_term);
             self.raft.record_last_index(leading_term);
+            self.raft.choose_report_recipients();
             log.update(&self.raft, &self.health, self.read_index.has_caught_up(), leadership);
             if !is_alone && self.raft.is_round_due(leading_term, !is_confirmed) {
                 let reads = self.read_index.reads.clone();

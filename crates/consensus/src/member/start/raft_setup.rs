@@ -18,7 +18,7 @@ use crate::peers::{Addresses, Greeter, OwnHistory, Peers};
 use crate::raft::adapters::{
     AppliedIndex, LogStore, NetworkFactory, PurgeLimit, SoleMember, StateMachine,
 };
-use crate::raft::{Confirmations, LeadershipTracker, Progress, RaftMember};
+use crate::raft::{Confirmations, LeadershipTracker, Progress, RaftMember, SyncReports};
 use crate::storage::Transfers;
 
 /// Builds Raft, which does nothing before it is told to run.
@@ -43,6 +43,12 @@ pub(super) async fn build_raft<E: Environment>(
     let Transfers { warnings, clock, checkpoints, .. } = transfers.clone();
     let greeter = Greeter::new(parts.run_id, Some(history.clone()), warnings, clock, timeout);
     let peers = Arc::new(Peers::new(setup.transport.clone(), addresses.into(), greeter, timeout));
+
+    let sole = Arc::new(SoleMember::new(settings.id, log.vote().as_ref().map(vote_from_log)));
+    let mut log_store = log_store(parts, sole.clone(), machine);
+    // A run leads in a term once at most, so its id tells that leadership from any other.
+    log_store.record_leaderships(parts.run_id, history.clone());
+    let sync_reports = Arc::new(SyncReports::new(log_store.events.clone()));
     let proposals = parts.proposals.clone();
     let network = NetworkFactory {
         peers: peers.clone(),
@@ -51,12 +57,9 @@ pub(super) async fn build_raft<E: Environment>(
         silence_max: timeout,
         compress_bytes_min: settings.append_compression_bytes,
         has_proposals: Arc::new(move || proposals.has_work()),
+        sync_reports: sync_reports.clone(),
     };
 
-    let sole = Arc::new(SoleMember::new(settings.id, log.vote().as_ref().map(vote_from_log)));
-    let mut log_store = log_store(parts, sole.clone(), machine);
-    // A run leads in a term once at most, so its id tells that leadership from any other.
-    log_store.record_leaderships(parts.run_id, history.clone());
     let state = StateMachine::new(applier.clone(), checkpoints, sole.clone(), machine);
     let state = state.map_err(|error| raft_error(&error))?;
     let config = Arc::new(config(settings).validate().map_err(|error| raft_error(&error))?);
@@ -75,6 +78,7 @@ pub(super) async fn build_raft<E: Environment>(
         sole_member: sole,
         leadership: LeadershipTracker::new(transfers.clock.clone()),
         confirmations: Confirmations::default(),
+        sync_reports,
         progress: Progress::default(),
         stop: stop.clone(),
         admitted: watch::Sender::new(false),

@@ -31,6 +31,7 @@ const APPEND_VOTE: u32 = 1;
 const APPEND_PREV: u32 = 2;
 const APPEND_LEADER_COMMIT: u32 = 3;
 const APPEND_ENTRIES: u32 = 4;
+const APPEND_LEADER_SYNCED: u32 = 5;
 const ENTRY_TERM: u32 = 1;
 const ENTRY_INDEX: u32 = 2;
 const ENTRY_KIND: u32 = 3;
@@ -143,6 +144,7 @@ pub(crate) fn vote_reply_to_wire<R: Runtime>(
         vote: Some(vote_to_wire(&reply.vote)),
         granted: reply.vote_granted,
         last: reply.last_log_id.as_ref().map(log_id_to_wire),
+        synced_index: None,
     }
 }
 
@@ -160,6 +162,7 @@ pub(crate) fn vote_request_from_wire<R: Runtime>(
 pub(crate) fn encode_append<R: Runtime>(
     id: u64,
     request: &AppendEntriesRequest<TypeConfig<R>>,
+    leader_synced: Option<Position>,
     compress_bytes_min: Option<usize>,
 ) -> Vec<Bytes> {
     let payloads = request.entries.iter().map(|entry| Sent::of(entry, compress_bytes_min));
@@ -167,6 +170,7 @@ pub(crate) fn encode_append<R: Runtime>(
     let vote = vote_to_wire(&request.vote);
     let prev = request.prev_log_id.as_ref().map(log_id_to_wire);
     let commit = request.leader_commit.as_ref().map(log_id_to_wire);
+    let synced = leader_synced.map(position_to_wire);
 
     // Protobuf puts the length before a nested message, so all lengths are computed first.
     let entry_lens = request.entries.iter().zip(&payloads);
@@ -177,6 +181,9 @@ pub(crate) fn encode_append<R: Runtime>(
         + commit
             .as_ref()
             .map_or(0, |commit| framed_len(APPEND_LEADER_COMMIT, commit.encoded_len()))
+        + synced
+            .as_ref()
+            .map_or(0, |synced| framed_len(APPEND_LEADER_SYNCED, synced.encoded_len()))
         + entry_lens.iter().map(|len| framed_len(APPEND_ENTRIES, *len)).sum::<usize>();
 
     let mut parts = Parts::default();
@@ -197,6 +204,9 @@ pub(crate) fn encode_append<R: Runtime>(
             parts.put(sent.payload);
         }
         put_number(ENTRY_RAW_BYTES, sent.raw_bytes, &mut parts.head);
+    }
+    if let Some(synced) = synced {
+        put_message(APPEND_LEADER_SYNCED, &synced, &mut parts.head);
     }
     let parts = parts.finish();
     debug_assert_eq!(
@@ -379,8 +389,11 @@ mod tests {
             Request { entries: vec![], ..request() },
             Request { prev_log_id: None, leader_commit: None, entries: vec![], ..request() },
         ] {
-            for compress_bytes_min in [None, Some(0), Some(2000)] {
-                let parts = encode_append(77, &request, compress_bytes_min);
+            let synced = Some(Position::new(3, 8));
+            for (synced, compress_bytes_min) in
+                [(None, None), (synced, Some(0)), (synced, Some(2000))]
+            {
+                let parts = encode_append(77, &request, synced, compress_bytes_min);
                 let bytes = Bytes::from(parts.concat());
                 let (id, body) = decode(bytes.clone()).expect("it decodes");
                 assert_eq!(id, 77);
@@ -390,6 +403,7 @@ mod tests {
                     "byte for byte as the generated code writes it"
                 );
                 let Body::AppendRequest(wire) = body else { panic!("another message: {body:?}") };
+                assert_eq!(wire.leader_synced.map(position_from_wire), synced);
                 let decoded: Request = append_from_wire(wire).expect("it is an append");
                 assert_eq!(format!("{decoded:?}"), format!("{request:?}"));
             }
@@ -400,7 +414,7 @@ mod tests {
     fn long_payloads_are_not_copied() {
         let request = request();
         let Payload::Commands(long) = &request.entries[2].payload else { panic!("commands") };
-        let parts = encode_append(1, &request, None);
+        let parts = encode_append(1, &request, None, None);
         assert!(parts.iter().any(|part| part.as_ptr() == long.entry.as_ptr()));
     }
 
@@ -421,6 +435,7 @@ mod tests {
             prev: None,
             leader_commit: None,
             entries: (0..count).map(entry).collect(),
+            leader_synced: None,
         };
         assert!(append_from_wire::<TokioRuntime>(append(2)).is_ok());
         let bomb = append_from_wire::<TokioRuntime>(append(3));
@@ -431,7 +446,7 @@ mod tests {
     fn malformed_messages_are_refused() {
         assert!(matches!(decode(Bytes::from_static(&[0xff, 0xff])), Err(CodecError::Decode(_))));
         assert!(matches!(decode(Bytes::new()), Err(CodecError::Missing(_))));
-        let bytes = Bytes::from(encode_append(1, &request(), None).concat());
+        let bytes = Bytes::from(encode_append(1, &request(), None, None).concat());
         let Ok((_, Body::AppendRequest(mut wire))) = decode(bytes) else { panic!("an append") };
         wire.entries.remove(1);
         assert!(matches!(append_from_wire::<TokioRuntime>(wire.clone()), Err(CodecError::Gap)));

@@ -9,17 +9,18 @@ use std::sync::Arc;
 use futures_util::stream::{self, Stream, StreamExt};
 use kvorum_proto::peer;
 use kvorum_proto::peer::message::Body;
-use kvorum_types::MemberId;
-use openraft::async_runtime::Select3;
+use kvorum_types::{MemberId, Position};
+use openraft::async_runtime::Select4;
 use openraft::base::BoxStream;
 use openraft::errors::RPCError;
 use openraft::raft::AppendEntriesRequest;
 
 use super::commit_hold::CommitHold;
 use super::network::{Appended, Network, NetworkFactory, append_result, lost, unreachable};
+use super::notices::Notices;
 use crate::environment::{Channel, PipeRx, PipeTx, RepeatLimit, Runtime, Transport};
 use crate::peers::GreetingTx;
-use crate::peers::messages::{LogId, TypeConfig, codec};
+use crate::peers::messages::{LogId, TypeConfig, Vote, codec, position};
 
 /// The most appends in flight to one follower.
 const APPENDS_MAX: usize = 64;
@@ -31,13 +32,15 @@ type Replies = BoxStream<'static, (u64, peer::AppendReply)>;
 pub(super) struct AppendPipe<Tx> {
     tx: Tx,
     replies: Replies,
+    notices: Notices,
 }
 
 impl<T: Transport> Network<T> {
     async fn connect<R: Runtime>(&self) -> io::Result<AppendPipe<GreetingTx<T::Tx>>> {
-        let NetworkFactory { peers, .. } = &*self.factory;
+        let NetworkFactory { peers, sync_reports, .. } = &*self.factory;
         let (tx, rx) = peers.dialer.connect::<R>(self.to, Channel::Append).await?;
-        Ok(AppendPipe { tx, replies: append_replies(self.to, rx, peers.warnings.clone()) })
+        let replies = append_replies(self.to, rx, peers.warnings.clone());
+        Ok(AppendPipe { tx, replies, notices: Notices::new(self.to, sync_reports.clone()) })
     }
 }
 
@@ -67,6 +70,7 @@ fn next_index(prev: Option<&LogId>) -> u64 {
 /// An append that has not been answered yet.
 struct Pending {
     id: u64,
+    vote: Vote,
     prev: Option<LogId>,
     last: Option<LogId>,
 }
@@ -81,6 +85,8 @@ pub(super) struct Session<'a, R: Runtime, T: Transport, S> {
     input: Option<S>,
     pending: VecDeque<Pending>,
     commit_hold: CommitHold<R>,
+    /// True once an append is sent. The first may be a probe, whose answer Raft needs.
+    has_sent: bool,
 }
 
 enum Event<R: Runtime> {
@@ -88,6 +94,8 @@ enum Event<R: Runtime> {
     Answer(Option<(u64, peer::AppendReply)>),
     /// The held commit index has waited long enough.
     CommitDue,
+    /// The leader has a sync to report.
+    ReportDue,
 }
 
 impl<'a, R: Runtime, T: Transport, S> Session<'a, R, T, S>
@@ -96,7 +104,13 @@ where
 {
     pub(super) fn new(network: &'a mut Network<T>, input: S) -> Self {
         let commit_hold = CommitHold::new();
-        Session { network, input: Some(input), pending: VecDeque::new(), commit_hold }
+        Session {
+            network,
+            input: Some(input),
+            pending: VecDeque::new(),
+            commit_hold,
+            has_sent: false,
+        }
     }
 
     /// Sends Raft's appends and receives the peer's replies, until there is one result for Raft.
@@ -116,6 +130,10 @@ where
                     self.input = None;
                     self.commit_hold.release()
                 }
+                Ok(Event::ReportDue) => match self.notify(None).await {
+                    Ok(()) => None,
+                    Err(error) => return Some(Err(self.fail(unreachable(&error)))),
+                },
                 Ok(Event::CommitDue) => self.commit_hold.release(),
                 Ok(Event::Answer(Some((id, reply)))) => match self.answered(id, reply) {
                     Some(result) => return Some(result),
@@ -172,25 +190,53 @@ where
             }
             R::timeout(self.network.factory.silence_max, replies.next()).await
         };
-        match R::select3(pin!(answer), pin!(next), pin!(self.commit_hold.due())).await {
-            Select3::First(Ok(answer)) => Ok(Event::Answer(answer)),
-            Select3::First(Err(_)) => Err(lost("the peer did not answer an append in time")),
-            Select3::Second(request) => Ok(Event::Append(request)),
-            Select3::Third(()) => Ok(Event::CommitDue),
+        let commit_due = self.commit_hold.due();
+        let report_due = pipe.notices.report_due();
+        match R::select4(pin!(answer), pin!(next), pin!(commit_due), pin!(report_due)).await {
+            Select4::First(Ok(answer)) => Ok(Event::Answer(answer)),
+            Select4::First(Err(_)) => Err(lost("the peer did not answer an append in time")),
+            Select4::Second(request) => Ok(Event::Append(request)),
+            Select4::Third(()) => Ok(Event::CommitDue),
+            Select4::Fourth(()) => Ok(Event::ReportDue),
         }
     }
 
+    /// Takes the connection out for sending: if that is dropped halfway, the connection is closed with it.
+    fn take_pipe(&mut self) -> io::Result<AppendPipe<GreetingTx<T::Tx>>> {
+        self.network.appends.get_mut().take().ok_or_else(|| io::ErrorKind::NotConnected.into())
+    }
+
+    /// Sends a notice, if the follower learns something from it.
+    async fn notify(&mut self, committed: Option<Position>) -> io::Result<()> {
+        let mut pipe = self.take_pipe()?;
+        if let Some(notice) = pipe.notices.next(committed) {
+            codec::send(&mut pipe.tx, Body::Notice(notice)).await?;
+        }
+        *self.network.appends.get_mut() = Some(pipe);
+        Ok(())
+    }
+
+    /// Sends an append, or a notice in place of one that has only a commit index.
     async fn send(&mut self, request: AppendEntriesRequest<TypeConfig<R>>) -> io::Result<()> {
-        let closed = || io::Error::from(io::ErrorKind::NotConnected);
-        // Taken out while sending: if this future is dropped halfway, the connection is closed with it.
-        let mut pipe = self.network.appends.get_mut().take().ok_or_else(closed)?;
+        let committed = request.leader_commit.as_ref().map(position);
+        let pipe = self.network.appends.get_mut().as_ref();
+        let takes_notices = pipe.is_some_and(|pipe| pipe.notices.are_taken());
+        if std::mem::replace(&mut self.has_sent, true)
+            && takes_notices
+            && request.entries.is_empty()
+        {
+            return self.notify(committed).await;
+        }
+        let mut pipe = self.take_pipe()?;
         self.network.next_id += 1;
         let id = self.network.next_id;
-        let parts = codec::encode_append(id, &request, self.network.factory.compress_bytes_min);
+        let synced = pipe.notices.for_append(committed);
+        let parts =
+            codec::encode_append(id, &request, synced, self.network.factory.compress_bytes_min);
         pipe.tx.send(&parts).await?;
         let prev = request.prev_log_id;
         let last = request.entries.last().map(|entry| entry.log_id).or(prev);
-        self.pending.push_back(Pending { id, prev, last });
+        self.pending.push_back(Pending { id, vote: request.vote, prev, last });
         debug_assert!(
             self.pending.len() <= APPENDS_MAX,
             "{} appends in flight",
@@ -217,6 +263,10 @@ where
         if !matches!(result, Ok(Ok(_))) {
             // Raft begins a new stream, so the outstanding replies of this one are not needed.
             self.end();
+        } else if let Some(pipe) =
+            self.network.appends.get_mut().as_mut().filter(|_| reply.takes_notices)
+        {
+            pipe.notices.record_acknowledged(pending.vote, pending.last.as_ref().map(position));
         }
         Some(result)
     }

@@ -20,6 +20,7 @@ use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
 use tokio::sync::oneshot;
 
+use super::log_events::LogEvents;
 use super::sole_member::SoleMember;
 use crate::environment::{FatalError, MESSAGE_BYTES_MAX, Runtime, Stop};
 use crate::peers::OwnHistory;
@@ -50,6 +51,7 @@ pub(crate) struct LogStore {
     applied: AppliedIndex,
     purge_limit: PurgeLimit,
     stop: Arc<Stop>,
+    pub(crate) events: Arc<LogEvents>,
     hides_committed: bool,
     /// The id for this member's leaderships, and the history that records all. None in openraft's storage tests.
     history: Option<(u64, Arc<OwnHistory>)>,
@@ -63,7 +65,16 @@ impl LogStore {
         purge_limit: PurgeLimit,
         stop: Arc<Stop>,
     ) -> LogStore {
-        LogStore { log, voters, applied, purge_limit, stop, hides_committed: false, history: None }
+        LogStore {
+            log,
+            voters,
+            applied,
+            purge_limit,
+            stop,
+            events: Arc::default(),
+            hides_committed: false,
+            history: None,
+        }
     }
 
     /// Puts `id` into the first entry of each term in which this member leads, and reports all such entries to `history`.
@@ -273,6 +284,7 @@ impl<R: Runtime> RaftLogStorage<TypeConfig<R>> for LogStore {
                 self.log.last()
             );
             self.log.set_committed(position(&committed));
+            self.events.record_commit();
         }
         Ok(())
     }
@@ -312,9 +324,12 @@ impl<R: Runtime> RaftLogStorage<TypeConfig<R>> for LogStore {
         }
         let stop = self.stop.clone();
         let listeners = tickets.clone();
+        let events = self.events.clone();
+        let last = log_entries.last().map(|entry| entry.position);
         let done = move |done: io::Result<()>| {
-            if done.is_ok() {
+            if let (Ok(()), Some(last)) = (&done, last) {
                 listeners.iter().for_each(|(ticket, _)| ticket.synced());
+                events.record_sync(last);
             }
             note_failure(&stop, &done);
             callback.io_completed(done);

@@ -30,6 +30,7 @@ use super::state_machine::RaftSnapshot;
 use crate::environment::{Channel, Direction, Heartbeat, Runtime, Transport};
 use crate::peers::messages::{CodecError, LogId, Node, TypeConfig, Vote, codec};
 use crate::peers::{CallError, GreetingTx, Peer, Peers};
+use crate::raft::SyncReports;
 use crate::storage::snapshot_send::{self, Source};
 use crate::storage::{ApplierHandle, SnapshotData, Transfers};
 
@@ -46,6 +47,7 @@ pub(crate) struct NetworkFactory<T: Transport> {
     /// The length from which on an entry is compressed, in bytes. None: entries are not compressed.
     pub(crate) compress_bytes_min: Option<usize>,
     pub(crate) has_proposals: HasProposals,
+    pub(crate) sync_reports: Arc<SyncReports>,
 }
 
 /// Raft's connection to one peer, for either entries or heartbeats.
@@ -117,6 +119,7 @@ impl<T: Transport> Network<T> {
             prev: prev.as_ref().map(codec::log_id_to_wire),
             leader_commit: request.leader_commit.as_ref().map(codec::log_id_to_wire),
             entries: Vec::new(),
+            leader_synced: None,
         });
         // Raft drops this future when there is no answer in time.
         let observers = &self.factory.transfers.observers;

@@ -1,0 +1,177 @@
+//! Sync reports: a leader tells its followers how far it has synced, so that they know of a commit before it does.
+//!
+//! Where the leader and one follower are a quorum, an entry of the leader's term is committed once both have synced it. A
+//! follower that has the report need not wait for its acknowledgement to reach the leader, and for the commit index to come
+//! back. So a write at a follower takes one round trip and one sync, as at the leader.
+//!
+//! ```text
+//!   follower   forward ---.           .-> sync ------.-> committed, applied, answered
+//!                          \         /              / \
+//!   leader                  `-> append --> sync -> report `-> acknowledgement -> committed
+//! ```
+//!
+//! # Why it is safe
+//!
+//! The follower applies the leader's own rule to the same facts: the two syncs are of the leader's term, and it has
+//! acknowledged its own to that leader. It judges the quorum by the newest configuration in its log, while that leader still
+//! has its vote. The leader's configuration may be newer, but then it comes after the entry, and so does any quorum of it.
+//!
+//! # Reads
+//!
+//! A write may now be acknowledged before the leader has committed it. So a read index covers every reported sync, unless the
+//! follower that got the report says in the round that it has not synced as much ([`super::confirmation`]). A report is
+//! recorded before it is sent.
+//!
+//! If that follower is lost, reads wait until the others commit the reported entry. So a leader reports only while all voters
+//! keep up: with one of them behind, the loss of the other must not stop the reads.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use kvorum_types::{MemberId, Position};
+use openraft::RaftState;
+use parking_lot::Mutex;
+
+use super::RaftMember;
+use super::adapters::LogEvents;
+use super::confirmation::is_majority;
+use crate::environment::Environment;
+use crate::peers::messages::{TypeConfig, Vote};
+
+/// The syncs that this member reports as a leader.
+pub(crate) struct SyncReports {
+    pub(super) log_events: Arc<LogEvents>,
+    /// The followers that get reports now.
+    recipients: Mutex<BTreeSet<MemberId>>,
+    /// The newest report to each follower, also to one that is no recipient or no member any more.
+    sent: Mutex<BTreeMap<MemberId, Position>>,
+}
+
+impl SyncReports {
+    pub(crate) fn new(log_events: Arc<LogEvents>) -> SyncReports {
+        SyncReports { log_events, recipients: Mutex::default(), sent: Mutex::default() }
+    }
+
+    pub(super) fn set_recipients(&self, recipients: BTreeSet<MemberId>) {
+        *self.recipients.lock() = recipients;
+    }
+
+    /// The sync that the leader of `term` may report to a follower.
+    pub(super) fn synced_for(&self, follower: MemberId, term: u64) -> Option<Position> {
+        let synced = self.log_events.synced().filter(|synced| synced.term == term)?;
+        self.recipients.lock().contains(&follower).then_some(synced)
+    }
+
+    /// Records a report that is about to be sent.
+    pub(super) fn record(&self, follower: MemberId, synced: Position) {
+        let mut sent = self.sent.lock();
+        let newest = sent.entry(follower).or_insert(synced);
+        *newest = synced.max(*newest);
+    }
+
+    /// The reports of entries after `committed`, in its term.
+    pub(super) fn after(&self, committed: Position) -> BTreeMap<MemberId, Position> {
+        let mut reports = self.sent.lock().clone();
+        reports.retain(|_, synced| synced.term == committed.term && *synced > committed);
+        reports
+    }
+}
+
+/// A follower's record of the syncs on one append connection.
+#[derive(Default)]
+pub(crate) struct Syncs {
+    /// The leader's vote, and the last entry that this member has acknowledged to it.
+    acknowledged: Option<(Vote, Position)>,
+    reported: Option<Position>,
+    /// The last result of [`Syncs::take_common`].
+    taken: Option<Position>,
+}
+
+impl Syncs {
+    pub(crate) fn record_acknowledged(&mut self, vote: Vote, last: Position) {
+        self.acknowledged = Some((vote, last));
+    }
+
+    pub(crate) fn record_report(&mut self, synced: Position) {
+        self.reported = self.reported.max(Some(synced));
+    }
+
+    /// The newest entry of the leader's term that both have synced, with the leader's vote. None if it was returned before.
+    pub(crate) fn take_common(&mut self) -> Option<(Vote, Position)> {
+        let (vote, acknowledged) = self.acknowledged?;
+        let reported = self.reported?;
+        // Two copies of an entry of an earlier term do not commit it (Raft thesis 3.6.2).
+        let is_of_term = [acknowledged, reported].iter().all(|it| it.term == vote.leader_id.term);
+        let common = acknowledged.min(reported);
+        if !is_of_term || Some(common) <= self.taken {
+            return None;
+        }
+        self.taken = Some(common);
+        Some((vote, common))
+    }
+}
+
+impl<E: Environment> RaftMember<E> {
+    /// Chooses the followers that get reports. Must be called often.
+    pub(crate) fn choose_report_recipients(&self) {
+        let mut followers = self.voters();
+        followers.retain(|id| !self.is_me(*id));
+        if !followers.iter().all(|id| self.keeps_up(*id, self.election_timeout() / 2)) {
+            followers.clear();
+        }
+        followers.retain(|follower| self.is_quorum(|id| id == *follower || self.is_me(id)));
+        self.sync_reports.set_recipients(followers.into_iter().collect());
+    }
+
+    /// True if this member still follows the leader of `vote`, and the two are a quorum.
+    pub(crate) async fn is_quorum_with(&self, vote: Vote) -> bool {
+        let pair = [self.id, MemberId(vote.leader_id.voted_for)];
+        // Raft's metrics may lag behind an entry that is acknowledged already.
+        let judge = move |state: &RaftState<TypeConfig<E::Runtime>>| {
+            let membership = state.membership_state.effective().membership();
+            *state.vote_ref() == vote && is_majority(membership, |id| pair.contains(&id))
+        };
+        self.openraft.with_raft_state(judge).await.unwrap_or(false)
+    }
+
+    /// Waits for the commit of a reported entry, for a heartbeat interval at most. False if it has not come.
+    pub(crate) async fn is_committed_soon(&self, entry: Position) -> bool {
+        let committed = self.sync_reports.log_events.wait_for_commit(&self.log, entry);
+        E::timeout(self.heartbeat_interval(), committed).await.unwrap_or(false)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_entry_of_the_leaders_term_that_both_have_synced_is_common() {
+        let common = |acknowledged: (u64, u64), reported: (u64, u64)| {
+            let mut syncs = Syncs::default();
+            let vote = Vote::new_committed(7, 1);
+            syncs.record_acknowledged(vote, Position::new(acknowledged.0, acknowledged.1));
+            assert_eq!(syncs.take_common(), None);
+            syncs.record_report(Position::new(reported.0, reported.1));
+            let common = syncs.take_common().map(|(_, entry)| entry.index);
+            assert_eq!(syncs.take_common(), None);
+            common
+        };
+        assert_eq!(common((7, 20), (7, 22)), Some(20));
+        assert_eq!(common((7, 22), (7, 20)), Some(20));
+        assert_eq!(common((6, 20), (7, 22)), None, "the follower has only older entries");
+        assert_eq!(common((7, 22), (6, 20)), None);
+        assert_eq!(common((7, 22), (8, 30)), None, "the report is of a later leadership");
+    }
+
+    #[test]
+    fn reads_cover_the_newest_reports_that_are_not_committed() {
+        let reports = SyncReports::new(Arc::default());
+        for (follower, term, index) in [(2, 7, 22), (2, 7, 21), (3, 7, 20), (4, 6, 30), (5, 8, 31)]
+        {
+            reports.record(MemberId(follower), Position::new(term, index));
+        }
+        let expected = BTreeMap::from([(MemberId(2), Position::new(7, 22))]);
+        assert_eq!(reports.after(Position::new(7, 20)), expected);
+    }
+}
