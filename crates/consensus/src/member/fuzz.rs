@@ -171,7 +171,6 @@ fn factory(answers: Vec<Bytes>) -> NetworkFactory<Script> {
     let greeter =
         Greeter::new(1, None, transfers.warnings.clone(), transfers.clock.clone(), PATIENCE);
     NetworkFactory {
-        has_proposals: Arc::new(|| false),
         sync_reports: Arc::new(SyncReports::new(Arc::default())),
         peers: Arc::new(Peers::new(transport, addresses, greeter, PATIENCE)),
         transfers,

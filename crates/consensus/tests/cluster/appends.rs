@@ -91,7 +91,7 @@ fn appends_of_one_connection_never_overtake_each_other() {
     });
 }
 
-/// The leader holds a commit index back for the next entry, which its disk keeps from being proposed.
+/// The next entry could carry the commit index, but the leader's disk keeps it from being proposed.
 #[test]
 fn a_commit_index_is_sent_although_the_next_entry_is_late() {
     simulate(|| async {

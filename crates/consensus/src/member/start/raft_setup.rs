@@ -49,14 +49,12 @@ pub(super) async fn build_raft<E: Environment>(
     // A run leads in a term once at most, so its id tells that leadership from any other.
     log_store.record_leaderships(parts.run_id, history.clone());
     let sync_reports = Arc::new(SyncReports::new(log_store.events.clone()));
-    let proposals = parts.proposals.clone();
     let network = NetworkFactory {
         peers: peers.clone(),
         transfers: transfers.clone(),
         applier: applier.clone(),
         silence_max: timeout,
         compress_bytes_min: settings.append_compression_bytes,
-        has_proposals: Arc::new(move || proposals.has_work()),
         sync_reports: sync_reports.clone(),
     };
 

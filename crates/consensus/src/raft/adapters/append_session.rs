@@ -10,12 +10,11 @@ use futures_util::stream::{self, Stream, StreamExt};
 use kvorum_proto::peer;
 use kvorum_proto::peer::message::Body;
 use kvorum_types::{MemberId, Position};
-use openraft::async_runtime::Select4;
+use openraft::async_runtime::Select3;
 use openraft::base::BoxStream;
 use openraft::errors::RPCError;
 use openraft::raft::AppendEntriesRequest;
 
-use super::commit_hold::CommitHold;
 use super::network::{Appended, Network, NetworkFactory, append_result, lost, unreachable};
 use super::notices::Notices;
 use crate::environment::{Channel, PipeRx, PipeTx, RepeatLimit, Runtime, Transport};
@@ -79,12 +78,11 @@ struct Pending {
 ///
 /// - At most [`APPENDS_MAX`] appends are pending.
 /// - The entries of an append follow its previous entry without a gap.
-pub(super) struct Session<'a, R: Runtime, T: Transport, S> {
+pub(super) struct Session<'a, T: Transport, S> {
     network: &'a mut Network<T>,
     /// Raft's appends. None once the stream has ended.
     input: Option<S>,
     pending: VecDeque<Pending>,
-    commit_hold: CommitHold<R>,
     /// True once an append is sent. The first may be a probe, whose answer Raft needs.
     has_sent: bool,
 }
@@ -92,25 +90,16 @@ pub(super) struct Session<'a, R: Runtime, T: Transport, S> {
 enum Event<R: Runtime> {
     Append(Option<AppendEntriesRequest<TypeConfig<R>>>),
     Answer(Option<(u64, peer::AppendReply)>),
-    /// The held commit index has waited long enough.
-    CommitDue,
     /// The leader has a sync to report.
     ReportDue,
 }
 
-impl<'a, R: Runtime, T: Transport, S> Session<'a, R, T, S>
+impl<'a, R: Runtime, T: Transport, S> Session<'a, T, S>
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig<R>>> + Send + Unpin,
 {
     pub(super) fn new(network: &'a mut Network<T>, input: S) -> Self {
-        let commit_hold = CommitHold::new();
-        Session {
-            network,
-            input: Some(input),
-            pending: VecDeque::new(),
-            commit_hold,
-            has_sent: false,
-        }
+        Session { network, input: Some(input), pending: VecDeque::new(), has_sent: false }
     }
 
     /// Sends Raft's appends and receives the peer's replies, until there is one result for Raft.
@@ -122,31 +111,23 @@ where
             if self.is_left_behind() {
                 return Some(Err(self.fail(lost("the follower needs entries no longer kept"))));
             }
-            let request = match self.event().await {
-                Ok(Event::Append(Some(request))) => {
-                    self.commit_hold.pass(request, &*self.network.factory.has_proposals)
-                }
+            let sent = match self.event().await {
+                Ok(Event::Append(Some(request))) => self.send(request).await,
                 Ok(Event::Append(None)) => {
                     self.input = None;
-                    self.commit_hold.release()
+                    continue;
                 }
-                Ok(Event::ReportDue) => match self.notify(None).await {
-                    Ok(()) => None,
-                    Err(error) => return Some(Err(self.fail(unreachable(&error)))),
-                },
-                Ok(Event::CommitDue) => self.commit_hold.release(),
+                Ok(Event::ReportDue) => self.notify(None).await,
                 Ok(Event::Answer(Some((id, reply)))) => match self.answered(id, reply) {
                     Some(result) => return Some(result),
-                    None => None,
+                    None => continue,
                 },
                 Ok(Event::Answer(None)) => {
                     return Some(Err(self.fail(lost("the append connection was closed"))));
                 }
                 Err(error) => return Some(Err(self.fail(error))),
             };
-            if let Some(request) = request
-                && let Err(error) = self.send(request).await
-            {
+            if let Err(error) = sent {
                 return Some(Err(self.fail(unreachable(&error))));
             }
         }
@@ -190,14 +171,11 @@ where
             }
             R::timeout(self.network.factory.silence_max, replies.next()).await
         };
-        let commit_due = self.commit_hold.due();
-        let report_due = pipe.notices.report_due();
-        match R::select4(pin!(answer), pin!(next), pin!(commit_due), pin!(report_due)).await {
-            Select4::First(Ok(answer)) => Ok(Event::Answer(answer)),
-            Select4::First(Err(_)) => Err(lost("the peer did not answer an append in time")),
-            Select4::Second(request) => Ok(Event::Append(request)),
-            Select4::Third(()) => Ok(Event::CommitDue),
-            Select4::Fourth(()) => Ok(Event::ReportDue),
+        match R::select3(pin!(answer), pin!(next), pin!(pipe.notices.report_due())).await {
+            Select3::First(Ok(answer)) => Ok(Event::Answer(answer)),
+            Select3::First(Err(_)) => Err(lost("the peer did not answer an append in time")),
+            Select3::Second(request) => Ok(Event::Append(request)),
+            Select3::Third(()) => Ok(Event::ReportDue),
         }
     }
 
@@ -279,7 +257,6 @@ where
 
     fn end(&mut self) {
         self.input = None;
-        self.commit_hold.release();
         self.pending.clear();
     }
 }

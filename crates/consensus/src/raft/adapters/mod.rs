@@ -1,7 +1,6 @@
 //! openraft's storage and network, on top of the write-ahead log, the state and the connections.
 
 mod append_session;
-mod commit_hold;
 mod log;
 mod log_events;
 mod network;

@@ -34,9 +34,6 @@ use crate::raft::SyncReports;
 use crate::storage::snapshot_send::{self, Source};
 use crate::storage::{ApplierHandle, SnapshotData, Transfers};
 
-/// Returns true while proposals wait to become this leader's next entry.
-pub(crate) type HasProposals = Arc<dyn Fn() -> bool + Send + Sync>;
-
 /// Creates a [`Network`] for each peer and purpose that Raft asks for.
 pub(crate) struct NetworkFactory<T: Transport> {
     pub(crate) peers: Arc<Peers<T>>,
@@ -46,7 +43,6 @@ pub(crate) struct NetworkFactory<T: Transport> {
     pub(crate) silence_max: Duration,
     /// The length from which on an entry is compressed, in bytes. None: entries are not compressed.
     pub(crate) compress_bytes_min: Option<usize>,
-    pub(crate) has_proposals: HasProposals,
     pub(crate) sync_reports: Arc<SyncReports>,
 }
 

@@ -408,11 +408,6 @@ impl Proposals {
         self.update(|queue, answers| queue.expire(before, error, answers));
     }
 
-    /// True if something waits to become the next entry.
-    pub(crate) fn has_work(&self) -> bool {
-        self.queue.lock().has_work()
-    }
-
     /// True if no request waits or is in flight.
     pub(crate) fn is_idle(&self) -> bool {
         self.queue.lock().is_idle()

@@ -149,7 +149,7 @@ impl Queue {
         can
     }
 
-    pub(super) fn has_work(&self) -> bool {
+    fn has_work(&self) -> bool {
         self.to_send > 0
             || !self.waiting.is_empty()
             || !self.leaders.is_empty()
