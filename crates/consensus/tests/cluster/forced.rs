@@ -11,8 +11,8 @@ use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
 
 use crate::harness::{
-    CLUSTER, Cluster, Gate, NOT_STRICT, Node, Plan, add, body_of, eventually, remove, simulate,
-    sleep, spawn,
+    CLUSTER, Cluster, Gate, NOT_STRICT, Node, Plan, PlannedFault, add, body_of, eventually, remove,
+    simulate, sleep, spawn,
 };
 
 /// Starts a member with the setting that forces it to form a cluster of its own.
@@ -34,6 +34,16 @@ fn terms_from(disk: FaultyDisk, id: MemberId, first: u64) -> Vec<u64> {
     (first..).map_while(|index| log.term_at(index)).collect()
 }
 
+/// Loses the messages by which a member learns of a commit without getting entries.
+#[track_caller]
+fn lose_commit_news(cluster: &Cluster, id: MemberId) -> PlannedFault {
+    cluster.network.set_filter(move |_, to, _, message| match body_of(message) {
+        Body::AppendRequest(append) => to != id || !append.entries.is_empty(),
+        Body::Notice(_) => to != id,
+        _ => true,
+    })
+}
+
 #[test]
 fn a_forced_member_keeps_entries_not_known_to_be_committed() {
     simulate(|| async {
@@ -48,11 +58,7 @@ fn a_forced_member_keeps_entries_not_known_to_be_committed() {
         adding.expect("it is added");
         // From here on the third member gets entries, but not the news that they are committed; without it nothing is.
         cluster.take(third).stop().await;
-        let lost_news = cluster.network.set_filter(move |_, to, _, message| {
-            let is_bare =
-                |body| matches!(body, Body::AppendRequest(append) if append.entries.is_empty());
-            to != survivor || !is_bare(body_of(message))
-        });
+        let lost_news = lose_commit_news(&cluster, survivor);
         cluster.node(leader).put("last", "value").await.expect("a put");
         let last = cluster.node(leader).member.status().last_index;
         eventually("it holds it", || cluster.node(survivor).member.status().last_index >= last)
@@ -218,11 +224,7 @@ fn a_removed_member_cannot_force_a_new_cluster() {
             // The removed member is counted until the third one is back, so it has not stopped yet.
             cluster.take(lost).stop().await;
             if !is_applied {
-                cluster.network.set_filter(move |_, to, _, message| {
-                    let is_bare =
-                        |body| matches!(body, Body::AppendRequest(append) if append.entries.is_empty());
-                    to != gone || !is_bare(body_of(message))
-                });
+                lose_commit_news(&cluster, gone);
             }
             // The answer does not come while the member is needed.
             let member = cluster.node(leader).member.clone();

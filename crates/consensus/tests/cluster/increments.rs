@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use kvorum_consensus::Channel;
 use kvorum_disk::{FaultyDisk, OpKind};
@@ -12,7 +13,7 @@ use kvorum_types::MemberId;
 use parking_lot::Mutex;
 
 use crate::harness::files::{segments, used_bytes};
-use crate::harness::{Cluster, Plan, body_of, eventually, noise, simulate};
+use crate::harness::{Cluster, Plan, body_of, eventually, noise, simulate, sleep};
 use crate::snapshots::write_past_a_checkpoint;
 
 /// A follower that has stopped.
@@ -34,6 +35,8 @@ async fn stop_follower(cluster: &mut Cluster, count: usize, value_bytes: usize) 
 
 /// Starts the follower, and waits until it agrees with the others. Returns the header of each transfer that began.
 async fn catch_up(cluster: &mut Cluster, away: &Away) -> Vec<SnapshotHeader> {
+    // A checkpoint that ends during a transfer would purge the entries after it, and cause a second one.
+    sleep(Duration::from_millis(100)).await;
     let begun = Arc::new(Mutex::new(Vec::new()));
     let (seen, mut last) = (begun.clone(), None);
     cluster.network.observe(move |_, _, channel, message| {

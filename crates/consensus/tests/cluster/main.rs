@@ -36,6 +36,7 @@ mod snapshot_room;
 mod snapshots;
 mod stopping;
 mod store_room;
+mod sync_reports;
 mod transfers;
 mod watchdog;
 mod writes;

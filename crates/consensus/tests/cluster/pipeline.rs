@@ -113,6 +113,8 @@ fn a_read_begins_its_round_while_earlier_rounds_wait() {
         let leader = cluster.leader().await;
         let follower = cluster.other_than(leader);
         let id = follower.id;
+        // Catching up asks for a read index too.
+        follower.member.caught_up().await.expect("it catches up");
         let asked = count_questions(&cluster, move |from, _| from == id);
         cluster.network.hold(leader, id);
         let mut reads = Vec::new();

@@ -1,0 +1,261 @@
+//! A follower commits what it and the leader have synced. Reads cover that, and go on when it never happens.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use kvorum_consensus::Channel;
+use kvorum_proto::peer;
+use kvorum_proto::peer::message::Body;
+use kvorum_types::MemberId;
+
+use crate::harness::files::is_log_sync;
+use crate::harness::{
+    Cluster, Gate, JoinHandle, Node, Plan, PlannedFault, body_of, eventually, get_here, pause,
+    simulate, sleep, spawn, timeout,
+};
+
+/// Long enough for several heartbeats, and shorter than half an election timeout.
+const WHILE: Duration = Duration::from_millis(150);
+
+/// A cluster whose leader has seen all voters keep up.
+async fn start(member_count: u64) -> Cluster {
+    let cluster = Cluster::start(Plan::members(member_count)).await;
+    cluster.all_serve().await;
+    cluster.agree().await;
+    sleep(WHILE).await;
+    cluster
+}
+
+/// The leader, and the followers of a cluster of three.
+async fn roles(cluster: &Cluster) -> [&Node; 3] {
+    let leader = cluster.leader().await;
+    let follower = cluster.other_than(leader);
+    [cluster.node(leader), follower, cluster.node(cluster.third(leader, follower.id))]
+}
+
+/// Loses all acknowledgements of entries, so that the leader commits nothing.
+#[track_caller]
+fn lose_acknowledgements(cluster: &Cluster) -> PlannedFault {
+    cluster.network.set_filter(|_, _, channel, message| {
+        channel != Channel::Append || !matches!(body_of(message), Body::AppendReply(_))
+    })
+}
+
+fn is_report(body: &Body) -> bool {
+    matches!(
+        body,
+        Body::AppendRequest(peer::AppendRequest { leader_synced: Some(_), .. })
+            | Body::Notice(peer::Notice { leader_synced: Some(_), .. })
+    )
+}
+
+/// The number of messages that `is_counted` accepts during a put at each member.
+async fn count_during_puts(cluster: &Cluster, is_counted: fn(&Body) -> bool) -> u64 {
+    let count = Arc::new(AtomicU64::new(0));
+    let counter = count.clone();
+    cluster.network.observe(move |_, _, _, message| {
+        counter.fetch_add(is_counted(&body_of(message)).into(), Ordering::Relaxed);
+    });
+    for _ in 0..3 {
+        for node in &cluster.nodes {
+            node.put("key", "value").await.expect("a put");
+        }
+    }
+    count.load(Ordering::Relaxed)
+}
+
+/// Starts a linearizable read of a key.
+fn begin_get(node: &Node, key: &'static str) -> JoinHandle<Option<String>> {
+    let member = node.member.clone();
+    spawn(async move {
+        member.read_barrier().await.expect("a barrier");
+        get_here(&member, key)
+    })
+}
+
+#[test]
+fn reads_see_a_put_that_a_follower_has_answered_before_the_leader_committed_it() {
+    simulate(|| async {
+        let cluster = start(3).await;
+        let [leader, follower, other] = roles(&cluster).await;
+        let syncs = Gate::before(&other.disk, is_log_sync);
+        lose_acknowledgements(&cluster);
+        timeout(WHILE, follower.put("new", "value")).await.expect("an answer").expect("a put");
+        assert_eq!([leader, other].map(|node| node.get_here("new")), [None, None]);
+        let reads = [leader, other].map(|node| begin_get(node, "new"));
+        sleep(WHILE).await;
+        assert!(reads.iter().all(|read| !read.is_finished()));
+        cluster.network.clear_filter();
+        syncs.open();
+        for read in reads {
+            assert_eq!(read.await.expect("no panic").as_deref(), Some("value"));
+        }
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn a_follower_answers_no_put_that_it_or_the_leader_has_not_synced() {
+    for is_leaders_sync in [true, false] {
+        simulate(move || async move {
+            let cluster = start(3).await;
+            let [leader, follower, _] = roles(&cluster).await;
+            let slow = if is_leaders_sync { leader } else { follower };
+            let syncs = Gate::before(&slow.disk, is_log_sync);
+            lose_acknowledgements(&cluster);
+            let put = follower.begin_put("new").await;
+            sleep(Duration::from_millis(20)).await;
+            assert!(!put.is_finished());
+            syncs.open();
+            timeout(WHILE, put).await.expect("an answer").expect("no panic").expect("a put");
+            cluster.network.clear_filter();
+            cluster.stop().await;
+        });
+    }
+}
+
+#[test]
+fn a_put_that_only_a_follower_has_committed_survives_that_follower() {
+    simulate(|| async {
+        let mut cluster = start(3).await;
+        let [leader, follower, other] = roles(&cluster).await.map(|node| node.id);
+        cluster.network.set_filter(move |from, to, channel, _| {
+            channel != Channel::Append || (from, to) == (leader, follower)
+        });
+        cluster.node(follower).put("new", "value").await.expect("a put");
+        assert_eq!(cluster.node(leader).get_here("new"), None);
+        let disk = cluster.take(leader).lose_power(1).await;
+        cluster.take(follower).stop().await;
+        cluster.network.clear_filter();
+        cluster.restart(leader, disk).await;
+        assert_eq!(cluster.node(other).get("new").await.as_deref(), Some("value"));
+        cluster.stop().await;
+    });
+}
+
+/// The leader's configuration may be older than the follower's.
+#[test]
+fn a_follower_of_five_gets_no_reports_and_commits_nothing_by_one() {
+    simulate(|| async {
+        let cluster = start(5).await;
+        assert_eq!(count_during_puts(&cluster, is_report).await, 0);
+        cluster.network.set_rewrite(|body| {
+            if let Body::AppendRequest(append) = body {
+                let last = append.entries.last();
+                append.leader_synced =
+                    last.map(|it| peer::LogId { term: it.term, index: it.index });
+            }
+        });
+        lose_acknowledgements(&cluster);
+        let put = cluster.other_than(cluster.leader().await).begin_put("new").await;
+        sleep(WHILE).await;
+        assert!(!put.is_finished());
+        cluster.network.clear_filter();
+        put.await.expect("no panic").expect("a put");
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn reads_go_on_while_no_follower_can_sync_a_reported_entry() {
+    simulate(|| async {
+        let cluster = start(3).await;
+        let [leader, follower, other] = roles(&cluster).await;
+        let syncs = [follower, other].map(|node| Gate::before(&node.disk, is_log_sync));
+        let reported = cluster.network.wait_for_message(leader.id, is_report);
+        let ((), put) = futures_util::join!(reported, leader.begin_put("new"));
+        for node in [leader, follower] {
+            assert_eq!(timeout(WHILE, node.get("new")).await.expect("a read"), None);
+        }
+        syncs.iter().for_each(Gate::open);
+        put.await.expect("no panic").expect("a put");
+        cluster.stop().await;
+    });
+}
+
+/// No write follows, so the log of the next leader never reaches the reported index.
+#[test]
+fn a_read_does_not_wait_for_a_reported_entry_that_the_next_leader_lacks() {
+    simulate(|| async {
+        let mut cluster = start(3).await;
+        let [leader, follower, _] = roles(&cluster).await.map(|node| node.id);
+        cluster.network.set_filter(|_, _, channel, _| channel != Channel::Append);
+        for _ in 0..5 {
+            cluster.node(leader).begin_put("lost").await;
+        }
+        let is_reported =
+            |body: &Body| matches!(body, Body::ReadIndexReply(reply) if reply.is_uncommitted);
+        let read = begin_get(cluster.node(follower), "lost");
+        cluster.network.wait_for_message(leader, is_reported).await;
+        pause().await;
+        cluster.take(leader).kill().await;
+        cluster.network.clear_filter();
+        assert_eq!(read.await.expect("no panic"), None);
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn reads_survive_the_loss_of_one_follower_while_the_other_is_behind() {
+    simulate(|| async {
+        let mut cluster = start(3).await;
+        let [leader, lost, behind] = roles(&cluster).await.map(|node| node.id);
+        let is_behind = move |to: MemberId, channel| (to, channel) == (behind, Channel::Append);
+        cluster.network.set_filter(move |_, to, channel, _| !is_behind(to, channel));
+        cluster.node(leader).put("key", "value").await.expect("a put");
+        sleep(3 * WHILE).await;
+        cluster.network.hold(leader, lost);
+        cluster.node(leader).begin_put("new").await;
+        cluster.take(lost).kill().await;
+        let read = timeout(WHILE, cluster.node(leader).get("key")).await;
+        assert_eq!(read.expect("a read").as_deref(), Some("value"));
+        cluster.network.clear_filter();
+        eventually("the put", || cluster.node(behind).get_here("new").is_some()).await;
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn members_before_0_4_0_get_no_notices_and_no_reports() {
+    simulate(|| async {
+        let cluster = start(3).await;
+        let is_new = |body: &Body| is_report(body) || matches!(body, Body::Notice(_));
+        assert_ne!(count_during_puts(&cluster, is_new).await, 0);
+        cluster.network.set_rewrite(|body| {
+            if let Body::AppendReply(reply) = body {
+                reply.takes_notices = false;
+            }
+        });
+        // A downgrade ends the connections, and so does a new leader.
+        cluster.change_leader().await;
+        cluster.agree().await;
+        sleep(WHILE).await;
+        assert_eq!(count_during_puts(&cluster, is_new).await, 0);
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn a_member_before_0_4_0_gets_a_committed_read_index() {
+    simulate(|| async {
+        let cluster = start(3).await;
+        let [_, follower, old] = roles(&cluster).await;
+        cluster.network.set_rewrite(|body| match body {
+            Body::ReadIndexRequest(request) => request.takes_uncommitted = false,
+            Body::ReadIndexReply(reply) => assert!(!reply.is_uncommitted),
+            Body::VoteReply(reply) => reply.synced_index = None,
+            _ => {}
+        });
+        let syncs = Gate::before(&old.disk, is_log_sync);
+        lose_acknowledgements(&cluster);
+        follower.put("new", "value").await.expect("a put");
+        let read = begin_get(old, "new");
+        sleep(WHILE).await;
+        assert!(!read.is_finished());
+        cluster.network.clear_filter();
+        syncs.open();
+        assert_eq!(read.await.expect("no panic").as_deref(), Some("value"));
+        cluster.stop().await;
+    });
+}
