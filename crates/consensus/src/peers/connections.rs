@@ -24,8 +24,11 @@ pub(crate) const ROUNDS_MAX: usize = 4;
 pub(crate) struct Peer<T: Transport> {
     /// For votes, heartbeats, leadership transfers and probes.
     pub(crate) control: Calls<T>,
-    /// For forwarded writes, read barriers and lease requests.
+    /// For read barriers, lease requests and changes of members.
     pub(crate) forward: Calls<T>,
+    /// For forwarded writes. They pile up while the leader cannot append, so they have a connection of their own on the forward
+    /// channel.
+    pub(crate) writes: Calls<T>,
     /// For copies of damaged records. They may be large, so they have a connection of their own on the forward channel.
     pub(crate) repair: Calls<T>,
     /// A permit for each unanswered request to confirm this leader, so that they do not pile up at a suspended peer.
@@ -39,6 +42,7 @@ impl<T: Transport> Peer<T> {
     pub(crate) async fn close(&self) {
         self.control.close().await;
         self.forward.close().await;
+        self.writes.close().await;
         self.repair.close().await;
     }
 
@@ -96,6 +100,7 @@ impl<T: Transport> Peers<T> {
         Peer {
             control: calls(Channel::Control),
             forward: calls(Channel::Forward),
+            writes: calls(Channel::Forward),
             repair: calls(Channel::Forward),
             confirmations: Semaphore::new(ROUNDS_MAX),
             kept_from: AtomicU64::new(0),

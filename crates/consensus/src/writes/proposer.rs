@@ -107,7 +107,7 @@ impl<E: Environment> Writer<E> {
         let proposals = &self.proposals;
         let request = peer::ForwardRequest { entry: next.entry, term: leader.term };
         let peer = self.raft.peers.get(leader.id);
-        let call = peer.forward.call::<E::Runtime>(Body::ForwardRequest(request));
+        let call = peer.writes.call::<E::Runtime>(Body::ForwardRequest(request));
         let reply = E::timeout(self.raft.election_timeout(), call).await;
         // Only a request that was never sent may be retried. After a lost reply, a retry could apply the batch twice.
         let outcome = match reply.unwrap_or(Err(CallError::Lost)) {

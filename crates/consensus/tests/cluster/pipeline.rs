@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
 
 use crate::harness::files::is_log_sync;
-use crate::harness::{Cluster, Gate, Node, Plan, body_of, pause, simulate, spawn};
+use crate::harness::{Cluster, Gate, Node, Plan, body_of, pause, simulate, spawn, timeout};
 
 /// The most entries that a member has in flight.
 const ENTRIES_MAX: u64 = 32;
@@ -82,6 +83,27 @@ fn puts_go_on_while_the_leaders_own_sync_hangs() {
             leader.put("key", "value").await.expect("the followers commit it");
         }
         assert!(leader.member.status().is_leader);
+        syncs.open();
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn a_follower_reads_however_many_of_its_puts_wait_at_the_leader() {
+    simulate(|| async {
+        let mut cluster = Cluster::start(Plan::members(3)).await;
+        cluster.all_serve().await;
+        let leader = cluster.leader().await;
+        let down = cluster.other_than(leader).id;
+        cluster.take(down).stop().await;
+        let follower = cluster.other_than(leader);
+        let syncs = Gate::before(&cluster.node(leader).disk, is_log_sync);
+        // The follower gives a forward up after an election timeout, and sends the next.
+        for _ in 0..10 * ENTRIES_MAX {
+            follower.begin_put("key").await;
+        }
+        let read = timeout(Duration::from_millis(100), follower.get("key")).await;
+        assert_eq!(read.expect("a read"), None);
         syncs.open();
         cluster.stop().await;
     });
