@@ -80,8 +80,10 @@ impl<E: Environment> PeerService<E> {
                 (id, Body::AppendRequest(append)) => (id, append),
                 (_, Body::Notice(notice)) => {
                     let vote = codec::vote_from_wire(notice.vote)?;
-                    if let Some(committed) = notice.leader_commit {
-                        self.commit(vote, codec::position_from_wire(committed));
+                    let committed = notice.leader_commit.map(codec::position_from_wire);
+                    if let Some(entry) = committed.filter(|_| committed > self.raft.log.committed())
+                    {
+                        self.commit(vote, entry);
                     }
                     connection.record_report(notice.leader_synced);
                     continue;
@@ -126,7 +128,7 @@ impl<E: Environment> PeerService<E> {
         loop {
             connection.synced.notified().await;
             let Some((vote, entry)) = connection.syncs.lock().take_common() else { continue };
-            // Raft takes the commit for a message of the leader. After a slow sync that would put off an election.
+            // The commit renews Raft's promise to the leader. This limits that to a heartbeat interval after a real message.
             let silence = self.raft.now().saturating_sub(*connection.received_at.lock());
             if silence < self.raft.heartbeat_interval()
                 && self.raft.log.committed() < Some(entry)

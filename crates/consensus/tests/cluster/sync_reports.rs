@@ -259,3 +259,22 @@ fn a_member_before_0_4_0_gets_a_committed_read_index() {
         cluster.stop().await;
     });
 }
+
+#[test]
+fn a_follower_whose_sync_was_slow_learns_of_the_commit_without_a_heartbeat() {
+    simulate(|| async {
+        let cluster = start(3).await;
+        let [_, follower, other] = roles(&cluster).await;
+        let other = other.id;
+        let syncs = Gate::before(&follower.disk, is_log_sync);
+        cluster.network.hold(other, cluster.leader().await);
+        let put = follower.begin_put("new").await;
+        cluster.network.set_filter(|_, _, channel, message| {
+            channel != Channel::Control || !matches!(body_of(message), Body::AppendRequest(_))
+        });
+        sleep(WHILE).await;
+        syncs.open();
+        timeout(WHILE, put).await.expect("an answer").expect("no panic").expect("a put");
+        cluster.stop().await;
+    });
+}

@@ -244,7 +244,7 @@ where
         } else if let Some(pipe) =
             self.network.appends.get_mut().as_mut().filter(|_| reply.takes_notices)
         {
-            pipe.notices.record_acknowledged(pending.vote, pending.last.as_ref().map(position));
+            pipe.notices.enable(pending.vote);
         }
         Some(result)
     }

@@ -17,22 +17,14 @@ pub(super) struct Notices {
     sync_reports: Arc<SyncReports>,
     /// The leader's vote. None until the follower has acknowledged an append, and if it takes no notices.
     vote: Option<Vote>,
-    acknowledged: Option<Position>,
     reported: Option<Position>,
-    /// The newest commit index that the follower was sent, or can work out itself.
+    /// The newest commit index that the follower was sent.
     committed: Option<Position>,
 }
 
 impl Notices {
     pub(super) fn new(follower: MemberId, sync_reports: Arc<SyncReports>) -> Notices {
-        Notices {
-            follower,
-            sync_reports,
-            vote: None,
-            acknowledged: None,
-            reported: None,
-            committed: None,
-        }
+        Notices { follower, sync_reports, vote: None, reported: None, committed: None }
     }
 
     /// True if the follower takes notices.
@@ -40,10 +32,9 @@ impl Notices {
         self.vote.is_some()
     }
 
-    /// Records that the follower has synced an append up to `last`, and takes notices.
-    pub(super) fn record_acknowledged(&mut self, vote: Vote, last: Option<Position>) {
+    /// Records that the follower has acknowledged an append with this vote, and takes notices.
+    pub(super) fn enable(&mut self, vote: Vote) {
         self.vote = Some(vote);
-        self.acknowledged = last;
     }
 
     /// Records the commit index of an append, and returns the report that travels with it.
@@ -55,10 +46,9 @@ impl Notices {
         Some(synced)
     }
 
-    /// The notice of a commit index and of the newest sync. None if the follower would learn nothing from it.
+    /// The notice of a commit index and of the newest sync. None if neither is new.
     pub(super) fn next(&mut self, committed: Option<Position>) -> Option<peer::Notice> {
-        let known = self.committed.max(self.acknowledged.min(self.reported));
-        let commit = committed.filter(|_| committed > known);
+        let commit = committed.filter(|_| committed > self.committed);
         let synced = self.for_append(committed);
         (commit.is_some() || synced.is_some()).then(|| peer::Notice {
             vote: self.vote.as_ref().map(codec::vote_to_wire),
@@ -97,28 +87,24 @@ mod tests {
     }
 
     #[test]
-    fn a_follower_is_told_only_what_it_cannot_know() {
+    fn a_follower_gets_each_commit_index_and_each_sync_beyond_it_once() {
         let reports = Arc::new(SyncReports::new(Arc::default()));
         let sync = |index| reports.log_events.record_sync(Position::new(7, index));
-        let acknowledge = |notices: &mut Notices, index| {
-            notices.record_acknowledged(Vote::new_committed(7, 1), at(index));
-        };
         reports.set_recipients([FOLLOWER].into());
         let notices = &mut Notices::new(FOLLOWER, reports.clone());
         sync(11);
         assert_eq!(notices.for_append(at(10)), None, "it has not said that it takes notices");
-        acknowledge(notices, 10);
+        notices.enable(Vote::new_committed(7, 1));
         assert_eq!(next(notices, 10), Some([None, Some(11)]));
         assert_eq!(reports.after(Position::new(7, 10)).len(), 1);
-        assert_eq!(next(notices, 11), Some([Some(11), None]), "the other follower was faster");
+        assert_eq!(next(notices, 11), Some([Some(11), None]));
         sync(12);
         assert_eq!(notices.for_append(at(11)), at(12));
-        acknowledge(notices, 12);
-        assert_eq!(next(notices, 12), None, "it has committed the entry itself");
-        reports.set_recipients([].into());
+        assert_eq!(next(notices, 11), None);
         sync(13);
-        acknowledge(notices, 13);
-        assert_eq!(next(notices, 12), None);
         assert_eq!(next(notices, 13), Some([Some(13), None]));
+        reports.set_recipients([].into());
+        sync(14);
+        assert_eq!(next(notices, 13), None);
     }
 }
