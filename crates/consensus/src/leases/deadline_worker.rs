@@ -31,8 +31,8 @@ impl LeaseDeadlines {
         let mut state = self.state.lock();
         state.sleeps = false;
         let leading_term = state.leads.map(|leads| leads.term);
-        let is_held = self.is_corrupt();
-        // Clients could not renew leases that ended during a CORRUPT alarm, so all restart, as with a new leader.
+        let is_held = self.is_corrupt() || state.leads.is_some_and(|leads| leads.are_reads_blocked);
+        // Clients could not renew leases that ended during a hold, so all restart, as with a new leader.
         let is_released = std::mem::replace(&mut state.is_held, is_held) && !is_held;
         if state.active_term.is_some() && (state.active_term != leading_term || is_released) {
             state.active_term = None;

@@ -22,6 +22,8 @@ pub(crate) struct LeaderState {
     /// True if a majority has confirmed this leader within an election timeout. Otherwise no lease is expired or
     /// checkpointed.
     pub(crate) is_confirmed: bool,
+    /// True while keep-alives fail although a majority confirms this leader.
+    pub(crate) are_reads_blocked: bool,
 }
 
 /// Result of a keep-alive.
@@ -58,7 +60,7 @@ pub(super) struct State {
     pub(super) leads_since: Duration,
     /// Time at which the current promotion began.
     pub(super) promotes_since: Option<Duration>,
-    /// True while a CORRUPT alarm is active. It forbids deleting keys, so no lease expires.
+    /// True while no lease expires: a CORRUPT alarm forbids deleting keys, or keep-alives are blocked.
     pub(super) is_held: bool,
     pub(super) slot: Slot,
     /// True if the next job is to be a checkpoint, false if it is to be an expiry. If there is none of that kind, the

@@ -127,7 +127,10 @@ impl<E: Environment> PeerService<E> {
     async fn commit_early(&self, connection: &Connection) {
         loop {
             connection.synced.notified().await;
-            let Some((vote, entry)) = connection.syncs.lock().take_common() else { continue };
+            let withdrawn = self.raft.sync_reports.withdrawn();
+            let Some((vote, entry)) = connection.syncs.lock().take_common(withdrawn) else {
+                continue;
+            };
             // The commit renews Raft's promise to the leader. This limits that to a heartbeat interval after a real message.
             let silence = self.raft.now().saturating_sub(*connection.received_at.lock());
             if silence < self.raft.heartbeat_interval()

@@ -257,7 +257,13 @@ impl<E: Environment> PeerService<E> {
             {
                 None
             }
-            Body::VoteRequest(peer::VoteRequest { confirm_leader: true, .. }) => {
+            Body::VoteRequest(peer::VoteRequest {
+                confirm_leader: true, withdrawn_report, ..
+            }) => {
+                // Before the reply reads how far the log is synced.
+                if let Some(synced) = withdrawn_report {
+                    self.raft.sync_reports.take_withdrawal(codec::position_from_wire(synced));
+                }
                 Some(Body::VoteReply(self.raft.confirmation_reply()))
             }
             Body::VoteRequest(request) => self.answer_vote(request).await,

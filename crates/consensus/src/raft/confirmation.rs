@@ -188,7 +188,21 @@ impl<E: Environment> RaftMember<E> {
             confirmed_by_id.insert(answer.by, answer.voted_term <= start.term);
             answer.limit(&mut reports);
         }
-        let committed = start.committed?;
+        let read = self.cover_reports(start.committed?, reports, answers).await;
+        match read {
+            Some(_) => self.sync_reports.record_unblocked(),
+            None => self.sync_reports.record_blocked(self.now()),
+        }
+        read
+    }
+
+    /// Waits until the reports are committed, or further answers lower them. Returns an entry that covers them.
+    async fn cover_reports(
+        &self,
+        committed: Position,
+        mut reports: BTreeMap<MemberId, Position>,
+        mut answers: mpsc::Receiver<Answer>,
+    ) -> Option<Position> {
         while let Some(reported) = reports.values().copied().max().filter(|it| *it > committed) {
             match E::select2(pin!(self.is_committed_soon(reported)), pin!(answers.recv())).await {
                 Select2::First(is_committed) => return is_committed.then_some(reported),
@@ -243,23 +257,27 @@ impl<E: Environment> RaftMember<E> {
     /// Asks a peer for the newest vote that it has saved. None if it does not answer within an election timeout.
     async fn newest_vote(&self, by: MemberId, term: u64) -> Option<Answer> {
         let candidate = self.id.0;
+        let withdrawn = self.sync_reports.to_withdraw(by, self.log.committed());
         let question = Body::VoteRequest(peer::VoteRequest {
             vote: Some(peer::Vote { term, candidate, has_candidate: true, committed: false }),
             // Members of version 0.1.0 take the request for a pre-vote: they reply with their vote and change nothing.
             pre_vote: true,
             confirm_leader: true,
+            withdrawn_report: withdrawn.map(|report| codec::position_to_wire(report.synced)),
             ..peer::VoteRequest::default()
         });
         let peer = self.peers.get(by);
         let asking = peer.control.call::<E::Runtime>(question);
-        match E::timeout(self.election_timeout(), Box::pin(asking)).await {
-            Ok(Ok(Body::VoteReply(reply))) => Some(Answer {
-                by,
-                voted_term: reply.vote.map_or(0, |vote| vote.term),
-                synced_index: reply.synced_index,
-            }),
-            Ok(_) | Err(_) => None,
+        let Ok(Ok(Body::VoteReply(reply))) =
+            E::timeout(self.election_timeout(), Box::pin(asking)).await
+        else {
+            return None;
+        };
+        if let Some((report, synced_index)) = withdrawn.zip(reply.synced_index) {
+            self.sync_reports.record_withdrawal(by, report, synced_index);
         }
+        let voted_term = reply.vote.map_or(0, |vote| vote.term);
+        Some(Answer { by, voted_term, synced_index: reply.synced_index })
     }
 }
 

@@ -22,11 +22,13 @@
 //! follower that got the report says in the round that it has not synced as much ([`super::confirmation`]). A report is
 //! recorded before it is sent.
 //!
-//! If that follower is lost, reads wait until the others commit the reported entry. So a leader reports only while all voters
-//! keep up: with one of them behind, the loss of the other must not stop the reads.
+//! If that follower is lost, reads and keep-alives wait until the other one has synced the reported entry. Three rules make
+//! that rare and harmless. A leader reports only while all voters keep up. When one does not, the leader withdraws the reports
+//! that are not committed. And no lease expires while reads are blocked for long.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use kvorum_types::{MemberId, Position};
 use openraft::RaftState;
@@ -38,18 +40,37 @@ use super::confirmation::is_majority;
 use crate::environment::Environment;
 use crate::peers::messages::{TypeConfig, Vote};
 
-/// The syncs that this member reports as a leader.
+/// The reports that this member sends as a leader, and those that it ignores as a follower.
 pub(crate) struct SyncReports {
     pub(super) log_events: Arc<LogEvents>,
     /// The followers that get reports now.
     recipients: Mutex<BTreeSet<MemberId>>,
     /// The newest report to each follower, also to one that is no recipient or no member any more.
-    sent: Mutex<BTreeMap<MemberId, Position>>,
+    sent: Mutex<BTreeMap<MemberId, Report>>,
+    /// The time since which all rounds have waited in vain for a reported entry.
+    blocked_since: Mutex<Option<Duration>>,
+    /// The newest report that a leader has withdrawn from this member. A restart may forget it: it ends the connections that
+    /// had the reports.
+    withdrawn: Mutex<Option<Position>>,
+}
+
+/// The newest report to one follower.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) struct Report {
+    pub(super) synced: Position,
+    /// Counts the reports to that follower, because a new connection may repeat one.
+    number: u64,
 }
 
 impl SyncReports {
     pub(crate) fn new(log_events: Arc<LogEvents>) -> SyncReports {
-        SyncReports { log_events, recipients: Mutex::default(), sent: Mutex::default() }
+        SyncReports {
+            log_events,
+            recipients: Mutex::default(),
+            sent: Mutex::default(),
+            blocked_since: Mutex::default(),
+            withdrawn: Mutex::default(),
+        }
     }
 
     pub(super) fn set_recipients(&self, recipients: BTreeSet<MemberId>) {
@@ -65,15 +86,54 @@ impl SyncReports {
     /// Records a report that is about to be sent.
     pub(super) fn record(&self, follower: MemberId, synced: Position) {
         let mut sent = self.sent.lock();
-        let newest = sent.entry(follower).or_insert(synced);
-        *newest = synced.max(*newest);
+        let newest = sent.entry(follower).or_insert(Report { synced, number: 0 });
+        *newest = Report { synced: synced.max(newest.synced), number: newest.number + 1 };
     }
 
     /// The reports of entries after `committed`, in its term.
     pub(super) fn after(&self, committed: Position) -> BTreeMap<MemberId, Position> {
-        let mut reports = self.sent.lock().clone();
-        reports.retain(|_, synced| synced.term == committed.term && *synced > committed);
-        reports
+        let sent = self.sent.lock();
+        let reports = sent.iter().map(|(follower, report)| (*follower, report.synced));
+        reports.filter(|(_, synced)| synced.term == committed.term && *synced > committed).collect()
+    }
+
+    /// The report to withdraw from a follower that gets no further ones.
+    pub(super) fn to_withdraw(
+        &self,
+        follower: MemberId,
+        committed: Option<Position>,
+    ) -> Option<Report> {
+        let report = self.sent.lock().get(&follower).copied()?;
+        let is_recipient = self.recipients.lock().contains(&follower);
+        (!is_recipient && Some(report.synced) > committed).then_some(report)
+    }
+
+    /// Lowers a report to the last entry that the follower had synced when it took the withdrawal, unless another was sent since.
+    pub(super) fn record_withdrawal(&self, follower: MemberId, report: Report, synced_index: u64) {
+        if let Some(newest) =
+            self.sent.lock().get_mut(&follower).filter(|newest| **newest == report)
+        {
+            newest.synced.index = newest.synced.index.min(synced_index);
+        }
+    }
+
+    /// Ignores a leader's reports up to `synced` from now on.
+    pub(crate) fn take_withdrawal(&self, synced: Position) {
+        let mut withdrawn = self.withdrawn.lock();
+        *withdrawn = withdrawn.max(Some(synced));
+    }
+
+    pub(crate) fn withdrawn(&self) -> Option<Position> {
+        *self.withdrawn.lock()
+    }
+
+    /// Records a round that has waited in vain for a reported entry.
+    pub(super) fn record_blocked(&self, now: Duration) {
+        self.blocked_since.lock().get_or_insert(now);
+    }
+
+    pub(super) fn record_unblocked(&self) {
+        *self.blocked_since.lock() = None;
     }
 }
 
@@ -97,9 +157,10 @@ impl Syncs {
     }
 
     /// The newest entry of the leader's term that both have synced, with the leader's vote. None if it was returned before.
-    pub(crate) fn take_common(&mut self) -> Option<(Vote, Position)> {
+    /// A report up to `withdrawn` does not count.
+    pub(crate) fn take_common(&mut self, withdrawn: Option<Position>) -> Option<(Vote, Position)> {
         let (vote, acknowledged) = self.acknowledged?;
-        let reported = self.reported?;
+        let reported = self.reported.filter(|reported| Some(*reported) > withdrawn)?;
         // Two copies of an entry of an earlier term do not commit it (Raft thesis 3.6.2).
         let is_of_term = [acknowledged, reported].iter().all(|it| it.term == vote.leader_id.term);
         let common = acknowledged.min(reported);
@@ -121,6 +182,15 @@ impl<E: Environment> RaftMember<E> {
         }
         followers.retain(|follower| self.is_quorum(|id| id == *follower || self.is_me(id)));
         self.sync_reports.set_recipients(followers.into_iter().collect());
+    }
+
+    /// True if this leader's rounds have waited for a reported entry for an election timeout, so that no lease can be renewed.
+    pub(crate) fn are_reads_blocked(&self) -> bool {
+        if self.leading_term().is_none() {
+            self.sync_reports.record_unblocked();
+        }
+        let since = *self.sync_reports.blocked_since.lock();
+        since.is_some_and(|since| self.now() >= since + self.election_timeout())
     }
 
     /// True if this member still follows the leader of `vote`, and the two are a quorum.
@@ -151,10 +221,11 @@ mod tests {
             let mut syncs = Syncs::default();
             let vote = Vote::new_committed(7, 1);
             syncs.record_acknowledged(vote, Position::new(acknowledged.0, acknowledged.1));
-            assert_eq!(syncs.take_common(), None);
+            assert_eq!(syncs.take_common(None), None);
             syncs.record_report(Position::new(reported.0, reported.1));
-            let common = syncs.take_common().map(|(_, entry)| entry.index);
-            assert_eq!(syncs.take_common(), None);
+            assert_eq!(syncs.take_common(syncs.reported), None, "it is withdrawn");
+            let common = syncs.take_common(None).map(|(_, entry)| entry.index);
+            assert_eq!(syncs.take_common(None), None);
             common
         };
         assert_eq!(common((7, 20), (7, 22)), Some(20));
@@ -173,5 +244,24 @@ mod tests {
         }
         let expected = BTreeMap::from([(MemberId(2), Position::new(7, 22))]);
         assert_eq!(reports.after(Position::new(7, 20)), expected);
+    }
+
+    #[test]
+    fn a_withdrawal_lowers_only_the_report_that_it_names() {
+        let reports = SyncReports::new(Arc::default());
+        let follower = MemberId(2);
+        let at = |index| Position::new(7, index);
+        reports.record(follower, at(22));
+        reports.set_recipients([follower].into());
+        assert_eq!(reports.to_withdraw(follower, Some(at(20))), None);
+        reports.set_recipients([].into());
+        assert_eq!(reports.to_withdraw(follower, Some(at(22))), None);
+        let first = reports.to_withdraw(follower, Some(at(20))).expect("it is not committed");
+        reports.record(follower, at(22));
+        reports.record_withdrawal(follower, first, 20);
+        assert_eq!(reports.after(at(20))[&follower], at(22), "it was sent again");
+        let second = reports.to_withdraw(follower, Some(at(20))).expect("it is not committed");
+        reports.record_withdrawal(follower, second, 21);
+        assert_eq!(reports.after(at(20))[&follower], at(21));
     }
 }

@@ -7,12 +7,12 @@ use std::time::Duration;
 use kvorum_consensus::Channel;
 use kvorum_proto::peer;
 use kvorum_proto::peer::message::Body;
-use kvorum_types::MemberId;
+use kvorum_types::{LeaseId, MemberId};
 
 use crate::harness::files::is_log_sync;
 use crate::harness::{
-    Cluster, Gate, JoinHandle, Node, Plan, PlannedFault, body_of, eventually, get_here, pause,
-    simulate, sleep, spawn, timeout,
+    Cluster, Gate, JoinHandle, Node, Plan, PlannedFault, body_of, eventually, get_here, grant,
+    pause, simulate, sleep, spawn, timeout,
 };
 
 /// Long enough for several heartbeats, and shorter than half an election timeout.
@@ -275,6 +275,48 @@ fn a_follower_whose_sync_was_slow_learns_of_the_commit_without_a_heartbeat() {
         sleep(WHILE).await;
         syncs.open();
         timeout(WHILE, put).await.expect("an answer").expect("no panic").expect("a put");
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn reads_survive_the_loss_of_a_follower_some_time_after_both_disks_began_to_hang() {
+    simulate(|| async {
+        let cluster = start(3).await;
+        let [leader, lost, other] = roles(&cluster).await;
+        let syncs = [lost, other].map(|node| Gate::before(&node.disk, is_log_sync));
+        let reported = cluster.network.wait_for_message(leader.id, is_report);
+        let ((), put) = futures_util::join!(reported, leader.begin_put("new"));
+        sleep(3 * WHILE).await;
+        cluster.network.isolate(lost.id, &cluster.ids());
+        assert_eq!(timeout(WHILE, leader.get("new")).await.expect("a read"), None);
+        cluster.network.heal();
+        syncs.iter().for_each(Gate::open);
+        put.await.expect("no panic").expect("a put");
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn a_lease_survives_while_its_keep_alives_wait_for_a_reported_entry() {
+    simulate(|| async {
+        const TTL: i64 = 2;
+        let mut cluster = start(3).await;
+        let [leader, lost, behind] = roles(&cluster).await.map(|node| node.id);
+        let member = cluster.node(leader).member.clone();
+        grant(&member, 1, TTL).await.expect("a grant");
+        cluster.network.set_filter(move |from, to, channel, _| {
+            channel != Channel::Append || (to != behind && from != lost)
+        });
+        cluster.node(lost).put("new", "value").await.expect("a put");
+        cluster.take(lost).kill().await;
+        let blocked =
+            timeout(Duration::from_secs(2 * TTL as u64), member.keep_alive(LeaseId(1))).await;
+        assert!(blocked.is_err(), "{blocked:?}");
+        cluster.network.clear_filter();
+        assert_eq!(cluster.node(leader).get("new").await.as_deref(), Some("value"));
+        sleep(WHILE).await;
+        assert_eq!(member.keep_alive(LeaseId(1)).await, Ok(TTL));
         cluster.stop().await;
     });
 }

@@ -696,6 +696,9 @@ pub struct VoteRequest {
     /// replies with its vote and changes nothing.
     #[prost(bool, tag = "5")]
     pub confirm_leader: bool,
+    /// Only with `confirm_leader`: the replying member must commit nothing more by the sync reports up to this entry.
+    #[prost(message, optional, tag = "6")]
+    pub withdrawn_report: ::core::option::Option<LogId>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VoteReply {

@@ -61,7 +61,9 @@ impl<E: Environment> LeaderPublisher<E> {
                 // Only the confirmations count here, not the index.
                 E::spawn(async move { _ = reads.index_for_follower().await });
             }
-            let leads = leading_term.map(|term| LeaderState { term, is_confirmed });
+            let are_reads_blocked = self.raft.are_reads_blocked();
+            let leads =
+                leading_term.map(|term| LeaderState { term, is_confirmed, are_reads_blocked });
             self.lease_deadlines.set_leadership(leads);
             if has_changed {
                 self.proposals.leadership_changed();

@@ -134,6 +134,7 @@ pub(crate) fn vote_request_to_wire<R: Runtime>(
         pre_vote,
         leadership_transfer: request.leadership_transfer,
         confirm_leader: false,
+        withdrawn_report: None,
     }
 }
 
