@@ -146,6 +146,17 @@ impl<E: Environment> Member<E> {
         self.inner.reads.barrier().await
     }
 
+    /// On a leader, waits for the writes that followers may have acknowledged before it has committed them. Unlike
+    /// [`Member::read_barrier`] it needs no quorum and promises nothing: it waits for a commit for one heartbeat interval.
+    pub async fn wait_for_early_commits(&self) {
+        if let Some(entry) = self.inner.raft.uncommitted_report()
+            && self.inner.raft.is_committed_soon(entry).await
+        {
+            // After an error the caller goes on with the state that there is.
+            let _ = self.applied_up_to(entry.index).await;
+        }
+    }
+
     /// Waits until this member has caught up with its cluster after its start, which means it has applied everything
     /// that was committed then. Its state must not be read before that. May be called on any runtime.
     pub async fn caught_up(&self) -> Result<(), ReadBarrierError> {

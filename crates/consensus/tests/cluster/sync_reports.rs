@@ -320,3 +320,24 @@ fn a_lease_survives_while_its_keep_alives_wait_for_a_reported_entry() {
         cluster.stop().await;
     });
 }
+
+#[test]
+fn a_leader_can_wait_for_a_put_that_a_follower_has_answered() {
+    simulate(|| async {
+        let cluster = start(3).await;
+        let [leader, follower, other] = roles(&cluster).await;
+        cluster.network.hold(other.id, leader.id);
+        let syncs = Gate::before(&follower.disk, is_log_sync);
+        let put = follower.begin_put("new").await;
+        cluster.network.hold(follower.id, leader.id);
+        syncs.open();
+        put.await.expect("no panic").expect("a put");
+        // Without an answer it does not wait for long.
+        timeout(WHILE, leader.member.wait_for_early_commits()).await.expect("it ends");
+        assert_eq!(leader.get_here("new"), None);
+        cluster.network.heal();
+        leader.member.wait_for_early_commits().await;
+        assert_eq!(leader.get_here("new").as_deref(), Some("value"));
+        cluster.stop().await;
+    });
+}

@@ -231,6 +231,13 @@ impl Context {
         Ok(Box::pin(self.member.caught_up()).await?)
     }
 
+    /// Admits a read of the whole state that needs no quorum. At the leader it sees what followers have acknowledged, as in etcd.
+    pub(crate) async fn admit_state_read(&self) -> Result<(), CallError> {
+        self.admit_read(true).await?;
+        Box::pin(self.member.wait_for_early_commits()).await;
+        Ok(())
+    }
+
     /// Fills in the header fields that the state machine does not know.
     pub(crate) fn fill(&self, header: &mut Option<ResponseHeader>) {
         let header = header.get_or_insert_default();

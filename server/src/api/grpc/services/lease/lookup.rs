@@ -47,7 +47,7 @@ pub(crate) async fn time_to_live(call: Call<'_>) -> Result<Bytes, CallError> {
 pub(crate) async fn leases(call: Call<'_>) -> Result<Bytes, CallError> {
     let LeaseLeasesRequest {} = call.accept()?;
     let context = call.context;
-    context.admit_read(true).await?;
+    context.admit_state_read().await?;
     call.permit.confirm(context)?;
     let is_large = context.reader().lease_count() > FEW_KEYS;
     let permit = call.permit.clone();

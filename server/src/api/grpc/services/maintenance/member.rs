@@ -105,7 +105,7 @@ pub(crate) async fn move_leader(call: Call<'_>) -> Result<Bytes, CallError> {
 pub(crate) async fn hash(call: Call<'_>) -> Result<Bytes, CallError> {
     let HashRequest {} = call.accept()?;
     let context = call.context;
-    context.admit_read(true).await?;
+    context.admit_state_read().await?;
     let view = context.view(&call.permit)?;
     let header = context.header(view.revision());
     let since = Instant::now();
@@ -141,7 +141,7 @@ async fn compare_members(context: &Context, permit: &Permit) -> Option<CompareRe
 pub(crate) async fn hash_kv(call: Call<'_>) -> Result<Bytes, CallError> {
     let HashKvRequest { revision } = call.accept()?;
     let context = call.context;
-    context.admit_read(true).await?;
+    context.admit_state_read().await?;
     if let Some(found) = context.maintenance(&call.permit).compaction_hashes.find(revision).await {
         return frame(&hash_kv_response(context, context.reader().revision(), found));
     }

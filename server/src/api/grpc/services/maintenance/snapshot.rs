@@ -111,7 +111,7 @@ async fn back_up(
     permit: &Permit,
     options: BackupOptions,
 ) -> Result<Backup, CallError> {
-    while let Err(error) = context.admit_read(true).await {
+    while let Err(error) = context.admit_state_read().await {
         if error == EtcdError::Stopped.into() {
             return Err(error);
         }
