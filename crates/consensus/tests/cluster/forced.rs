@@ -34,9 +34,10 @@ fn terms_from(disk: FaultyDisk, id: MemberId, first: u64) -> Vec<u64> {
     (first..).map_while(|index| log.term_at(index)).collect()
 }
 
-/// Loses the messages by which a member learns of a commit without getting entries.
-#[track_caller]
-fn lose_commit_news(cluster: &Cluster, id: MemberId) -> PlannedFault {
+/// Loses the messages by which a member learns of a commit without getting entries. Another voter must be down.
+async fn lose_commit_news(cluster: &Cluster, id: MemberId) -> PlannedFault {
+    // Until the leader has noticed that, its entries may carry sync reports.
+    sleep(Duration::from_millis(600)).await;
     cluster.network.set_filter(move |_, to, _, message| match body_of(message) {
         Body::AppendRequest(append) => to != id || !append.entries.is_empty(),
         Body::Notice(_) => to != id,
@@ -58,7 +59,7 @@ fn a_forced_member_keeps_entries_not_known_to_be_committed() {
         adding.expect("it is added");
         // From here on the third member gets entries, but not the news that they are committed; without it nothing is.
         cluster.take(third).stop().await;
-        let lost_news = lose_commit_news(&cluster, survivor);
+        let lost_news = lose_commit_news(&cluster, survivor).await;
         cluster.node(leader).put("last", "value").await.expect("a put");
         let last = cluster.node(leader).member.status().last_index;
         eventually("it holds it", || cluster.node(survivor).member.status().last_index >= last)
@@ -224,7 +225,7 @@ fn a_removed_member_cannot_force_a_new_cluster() {
             // The removed member is counted until the third one is back, so it has not stopped yet.
             cluster.take(lost).stop().await;
             if !is_applied {
-                lose_commit_news(&cluster, gone);
+                lose_commit_news(&cluster, gone).await;
             }
             // The answer does not come while the member is needed.
             let member = cluster.node(leader).member.clone();

@@ -375,6 +375,8 @@ fn a_change_that_reaches_a_replaced_leader_is_made_by_the_next() {
         let old = cluster.leader().await;
         let asked = cluster.other_than(old);
         let next = cluster.third(old, asked.id);
+        // The read opens the connection that the change takes.
+        assert_eq!(asked.get("key").await, None);
         cluster.network.hold(asked.id, old);
         let member = asked.member.clone();
         let adding = spawn(async move { member.change_members(add(4, true), STRICT).await });
