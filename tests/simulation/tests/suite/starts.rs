@@ -12,6 +12,7 @@ use kvorum_simulation::machine_id::MachineId;
 use kvorum_simulation::profile::Profile;
 use kvorum_simulation::workload::connection::ClientWorld;
 use kvorum_simulation::world::{Blocked, World};
+use kvorum_wal::inspect;
 
 use crate::script::{in_a_calm_world, in_a_world, member_ids, until, with_autopilot, write};
 
@@ -179,22 +180,24 @@ async fn write_until_purged(world: &World, leader: MachineId, last_index: Option
     panic!("nothing is purged");
 }
 
-/// Kills a slow follower once it has installed a snapshot. True if its log was not purged yet, which is a matter of chance.
+/// Kills a slow follower once it has installed a snapshot. True if its disk lacks the purge of the log, which is a matter of
+/// chance.
 async fn kill_after_snapshot(world: &World, leader: MachineId, away: MachineId) -> bool {
     let last_index = world.member(away).expect("it runs").status().last_index;
     world.kill(away);
     write_until_purged(world, leader, last_index).await;
     world.set_slow(away, Duration::from_millis(500));
     world.start(away);
-    let is_ahead = || {
-        let member = world.member(away)?;
-        let applied = Some(member.reader().applied()?.index);
-        (applied > last_index).then(|| applied > member.durable_index())
+    let is_installed = || {
+        let applied = Some(world.member(away)?.reader().applied()?.index);
+        (applied > last_index).then_some(())
     };
-    let is_ahead = until(world, "the snapshot is installed", is_ahead).await;
+    until(world, "the snapshot is installed", is_installed).await;
     world.kill(away);
     world.set_slow(away, Duration::ZERO);
-    is_ahead
+    let verify = |disk: &FaultyDisk| inspect::verify(&disk.fork(), Path::new("/data/member/wal"));
+    let log = world.on_disk(away, verify).expect("it exists").expect("the log is whole");
+    log.last.max(log.purged).map(|end| end.index) <= last_index
 }
 
 #[test]
