@@ -32,7 +32,8 @@
 //!    batch to the leader, and names the leader's term.
 //! 3. The leader merges the waiting batches into one entry, reserves log space for it, and hands it to openraft.
 //! 4. The leader syncs the entry and sends it to the followers at the same time. Each syncs it before it acknowledges.
-//! 5. A quorum has the entry: it is committed. The followers learn that from a later append or heartbeat.
+//! 5. A quorum has the entry: it is committed. The leader tells the followers. Of three voters, a follower
+//!    knows it sooner, because the leader reports its syncs.
 //! 6. Every member applies the entry and publishes the new state. The member that took the request then answers it.
 //!
 //! A write is sent again only if it is certain that it was not appended, or that a newer leader has dropped it. So it is
@@ -43,7 +44,7 @@
 //! A member's state may be stale. Even a leader may have been replaced without knowing it. So a linearizable read first
 //! waits in [`Member::read_barrier`]. This is Raft's ReadIndex (Raft thesis 6.4):
 //!
-//! 1. The leader notes its commit index. It must have committed an entry of its own term.
+//! 1. The leader notes its commit index, and the syncs that it has reported. It must have committed an entry of its own term.
 //! 2. A quorum confirms that it has not voted in a later term. One such round serves all reads that waited at its
 //!    start. Rounds overlap.
 //! 3. The member waits until it has applied that index. Then the caller reads [`Member::reader`].

@@ -3,6 +3,7 @@
 pub(crate) mod adapters;
 mod confirmation;
 mod leadership;
+mod log_events;
 mod member;
 mod progress;
 mod status;
@@ -22,6 +23,7 @@ use crate::peers::{OwnHistory, Peers};
 
 pub(crate) use self::confirmation::{Confirmations, ReadPosition};
 pub(crate) use self::leadership::LeadershipTracker;
+pub(crate) use self::log_events::LogEvents;
 pub(crate) use self::progress::Progress;
 pub use self::status::{Leadership, Status};
 pub(crate) use self::sync_reports::{SyncReports, Syncs};

@@ -14,7 +14,7 @@
 //!
 //! The follower applies the leader's own rule to the same facts: the two syncs are of the leader's term, and it has
 //! acknowledged its own to that leader. It judges the quorum by the newest configuration in its log, while that leader still
-//! has its vote. The leader's configuration may be newer, but then it comes after the entry, and so does any quorum of it.
+//! has its vote. The leader may have a newer configuration. That follows the entry in the log, so whoever uses it has the entry.
 //!
 //! # Reads
 //!
@@ -22,8 +22,8 @@
 //! follower that got the report says in the round that it has not synced as much ([`super::confirmation`]). A report is
 //! recorded before it is sent.
 //!
-//! If that follower is lost, reads and keep-alives wait until the other one has synced the reported entry. Three rules make
-//! that rare and harmless. A leader reports only while all voters keep up. When one does not, the leader withdraws the reports
+//! If that follower is lost, reads and keep-alives wait until the other one has synced the reported entry. Three rules limit
+//! the harm. A leader reports only while all voters keep up. When one does not, the leader withdraws the reports
 //! that are not committed. And no lease expires while reads are blocked for long.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,8 +35,8 @@ use openraft::RaftState;
 use parking_lot::Mutex;
 
 use super::RaftMember;
-use super::adapters::LogEvents;
 use super::confirmation::is_majority;
+use super::log_events::LogEvents;
 use crate::environment::Environment;
 use crate::peers::messages::{TypeConfig, Vote};
 

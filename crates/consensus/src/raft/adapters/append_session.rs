@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::stream::{self, Stream, StreamExt};
 use kvorum_proto::peer;
@@ -14,12 +15,14 @@ use openraft::async_runtime::Select3;
 use openraft::base::BoxStream;
 use openraft::errors::RPCError;
 use openraft::raft::AppendEntriesRequest;
+use parking_lot::Mutex;
 
-use super::network::{Appended, Network, NetworkFactory, append_result, lost, unreachable};
 use super::notices::Notices;
+use super::results::{Appended, append_result, lost, unreachable};
 use crate::environment::{Channel, PipeRx, PipeTx, RepeatLimit, Runtime, Transport};
-use crate::peers::GreetingTx;
 use crate::peers::messages::{LogId, TypeConfig, Vote, codec, position};
+use crate::peers::{GreetingTx, Peer, Peers};
+use crate::raft::SyncReports;
 
 /// The most appends in flight to one follower.
 const APPENDS_MAX: usize = 64;
@@ -34,9 +37,22 @@ pub(super) struct AppendPipe<Tx> {
     notices: Notices,
 }
 
-impl<T: Transport> Network<T> {
+/// The connection for entries to one follower, and its settings. It outlives the sessions.
+pub(super) struct AppendLink<T: Transport> {
+    pub(super) to: MemberId,
+    pub(super) peer: Arc<Peer<T>>,
+    pub(super) peers: Arc<Peers<T>>,
+    pub(super) sync_reports: Arc<SyncReports>,
+    pub(super) silence_max: Duration,
+    pub(super) compress_bytes_min: Option<usize>,
+    /// The open connection. The mutex is never locked: it only makes this type `Sync`, which half of a pipe need not be.
+    pub(super) pipe: Mutex<Option<AppendPipe<GreetingTx<T::Tx>>>>,
+    pub(super) next_id: u64,
+}
+
+impl<T: Transport> AppendLink<T> {
     async fn connect<R: Runtime>(&self) -> io::Result<AppendPipe<GreetingTx<T::Tx>>> {
-        let NetworkFactory { peers, sync_reports, .. } = &*self.factory;
+        let AppendLink { peers, sync_reports, .. } = self;
         let (tx, rx) = peers.dialer.connect::<R>(self.to, Channel::Append).await?;
         let replies = append_replies(self.to, rx, peers.warnings.clone());
         Ok(AppendPipe { tx, replies, notices: Notices::new(self.to, sync_reports.clone()) })
@@ -79,7 +95,7 @@ struct Pending {
 /// - At most [`APPENDS_MAX`] appends are pending.
 /// - The entries of an append follow its previous entry without a gap.
 pub(super) struct Session<'a, T: Transport, S> {
-    network: &'a mut Network<T>,
+    link: &'a mut AppendLink<T>,
     /// Raft's appends. None once the stream has ended.
     input: Option<S>,
     pending: VecDeque<Pending>,
@@ -98,8 +114,8 @@ impl<'a, R: Runtime, T: Transport, S> Session<'a, T, S>
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig<R>>> + Send + Unpin,
 {
-    pub(super) fn new(network: &'a mut Network<T>, input: S) -> Self {
-        Session { network, input: Some(input), pending: VecDeque::new(), has_sent: false }
+    pub(super) fn new(link: &'a mut AppendLink<T>, input: S) -> Self {
+        Session { link, input: Some(input), pending: VecDeque::new(), has_sent: false }
     }
 
     /// Sends Raft's appends and receives the peer's replies, until there is one result for Raft.
@@ -137,20 +153,20 @@ where
     /// still needs, so the stream has to end first; then Raft sends a snapshot.
     fn is_left_behind(&self) -> bool {
         let next = self.pending.front().map(|pending| next_index(pending.prev.as_ref()));
-        next.is_some_and(|next| self.network.peer.is_left_behind(next))
+        next.is_some_and(|next| self.link.peer.is_left_behind(next))
     }
 
     async fn event(&mut self) -> Result<Event<R>, RPCError<TypeConfig<R>>> {
-        let Some(pipe) = self.network.appends.get_mut() else {
+        let Some(pipe) = self.link.pipe.get_mut() else {
             // No append was sent yet, so there is no reply to wait for.
             let request = match &mut self.input {
                 Some(input) => input.next().await,
                 None => None,
             };
             if request.is_some() {
-                let connected = self.network.connect::<R>().await;
+                let connected = self.link.connect::<R>().await;
                 let pipe = connected.map_err(|error| unreachable(&error))?;
-                *self.network.appends.get_mut() = Some(pipe);
+                *self.link.pipe.get_mut() = Some(pipe);
             }
             return Ok(Event::Append(request));
         };
@@ -169,7 +185,7 @@ where
             if waiting == 0 {
                 return Ok(replies.next().await);
             }
-            R::timeout(self.network.factory.silence_max, replies.next()).await
+            R::timeout(self.link.silence_max, replies.next()).await
         };
         match R::select3(pin!(answer), pin!(next), pin!(pipe.notices.report_due())).await {
             Select3::First(Ok(answer)) => Ok(Event::Answer(answer)),
@@ -181,7 +197,7 @@ where
 
     /// Takes the connection out for sending: if that is dropped halfway, the connection is closed with it.
     fn take_pipe(&mut self) -> io::Result<AppendPipe<GreetingTx<T::Tx>>> {
-        self.network.appends.get_mut().take().ok_or_else(|| io::ErrorKind::NotConnected.into())
+        self.link.pipe.get_mut().take().ok_or_else(|| io::ErrorKind::NotConnected.into())
     }
 
     /// Sends a notice, if the follower learns something from it.
@@ -190,14 +206,14 @@ where
         if let Some(notice) = pipe.notices.next(committed) {
             codec::send(&mut pipe.tx, Body::Notice(notice)).await?;
         }
-        *self.network.appends.get_mut() = Some(pipe);
+        *self.link.pipe.get_mut() = Some(pipe);
         Ok(())
     }
 
     /// Sends an append, or a notice in place of one that has only a commit index.
     async fn send(&mut self, request: AppendEntriesRequest<TypeConfig<R>>) -> io::Result<()> {
         let committed = request.leader_commit.as_ref().map(position);
-        let pipe = self.network.appends.get_mut().as_ref();
+        let pipe = self.link.pipe.get_mut().as_ref();
         let takes_notices = pipe.is_some_and(|pipe| pipe.notices.are_taken());
         if std::mem::replace(&mut self.has_sent, true)
             && takes_notices
@@ -206,11 +222,10 @@ where
             return self.notify(committed).await;
         }
         let mut pipe = self.take_pipe()?;
-        self.network.next_id += 1;
-        let id = self.network.next_id;
+        self.link.next_id += 1;
+        let id = self.link.next_id;
         let synced = pipe.notices.for_append(committed);
-        let parts =
-            codec::encode_append(id, &request, synced, self.network.factory.compress_bytes_min);
+        let parts = codec::encode_append(id, &request, synced, self.link.compress_bytes_min);
         pipe.tx.send(&parts).await?;
         let prev = request.prev_log_id;
         let last = request.entries.last().map(|entry| entry.log_id).or(prev);
@@ -225,7 +240,7 @@ where
             next_index(last.as_ref()),
             "the entries from {prev:?} to {last:?} have a gap"
         );
-        *self.network.appends.get_mut() = Some(pipe);
+        *self.link.pipe.get_mut() = Some(pipe);
         Ok(())
     }
 
@@ -241,8 +256,7 @@ where
         if !matches!(result, Ok(Ok(_))) {
             // Raft begins a new stream, so the outstanding replies of this one are not needed.
             self.end();
-        } else if let Some(pipe) =
-            self.network.appends.get_mut().as_mut().filter(|_| reply.takes_notices)
+        } else if let Some(pipe) = self.link.pipe.get_mut().as_mut().filter(|_| reply.takes_notices)
         {
             pipe.notices.enable(pending.vote);
         }
@@ -250,7 +264,7 @@ where
     }
 
     fn fail(&mut self, error: RPCError<TypeConfig<R>>) -> RPCError<TypeConfig<R>> {
-        *self.network.appends.get_mut() = None;
+        *self.link.pipe.get_mut() = None;
         self.end();
         error
     }

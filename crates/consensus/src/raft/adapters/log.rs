@@ -20,13 +20,13 @@ use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
 use tokio::sync::oneshot;
 
-use super::log_events::LogEvents;
 use super::sole_member::SoleMember;
 use crate::environment::{FatalError, MESSAGE_BYTES_MAX, Runtime, Stop};
 use crate::peers::OwnHistory;
 use crate::peers::messages::{
     Entry, LogId, Payload, TypeConfig, Vote, codec, log_id, position, vote_from_log, vote_to_log,
 };
+use crate::raft::LogEvents;
 
 /// Maximum bytes of entries in one read for a peer. A single longer entry is read whole.
 const PEER_READ_BYTES_MAX: usize = 1024 * 1024;

@@ -2,16 +2,15 @@
 
 mod append_session;
 mod log;
-mod log_events;
 mod network;
 mod notices;
+mod results;
 mod sole_member;
 mod state_machine;
 #[cfg(test)]
 mod storage_suite;
 
 pub(crate) use self::log::{AppliedIndex, LogStore, PurgeLimit, entry_from_log, read_entries};
-pub(crate) use self::log_events::LogEvents;
 pub(crate) use self::network::{Network, NetworkFactory};
 pub(crate) use self::sole_member::{Report, SoleMember};
 pub(crate) use self::state_machine::{StateMachine, snapshot_meta};

@@ -14,22 +14,22 @@ use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
 use openraft::async_runtime::Select2;
 use openraft::base::{BoxFuture, BoxStream};
-use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{
     Backoff, NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote, RPCOption,
     RaftNetworkFactory,
 };
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderRequest, VoteRequest, VoteResponse,
+    AppendEntriesRequest, SnapshotResponse, TransferLeaderRequest, VoteRequest, VoteResponse,
 };
 use parking_lot::Mutex;
 
-use super::append_session::{AppendPipe, Session};
+use super::append_session::{AppendLink, Session};
+use super::results::{Appended, append_result, call_error, codec_error, lost};
 use super::state_machine::RaftSnapshot;
 use crate::environment::{Channel, Direction, Heartbeat, Runtime, Transport};
-use crate::peers::messages::{CodecError, LogId, Node, TypeConfig, Vote, codec};
-use crate::peers::{CallError, GreetingTx, Peer, Peers};
+use crate::peers::messages::{Node, TypeConfig, Vote, codec};
+use crate::peers::{Peer, Peers};
 use crate::raft::SyncReports;
 use crate::storage::snapshot_send::{self, Source};
 use crate::storage::{ApplierHandle, SnapshotData, Transfers};
@@ -48,14 +48,11 @@ pub(crate) struct NetworkFactory<T: Transport> {
 
 /// Raft's connection to one peer, for either entries or heartbeats.
 pub(crate) struct Network<T: Transport> {
-    pub(super) to: MemberId,
-    pub(super) factory: Arc<NetworkFactory<T>>,
-    pub(super) peer: Arc<Peer<T>>,
+    to: MemberId,
+    factory: Arc<NetworkFactory<T>>,
+    peer: Arc<Peer<T>>,
     purpose: Purpose,
-    /// The connection for entries, kept between streams. The mutex is never locked: it only makes this type `Sync`,
-    /// which half of a pipe need not be.
-    pub(super) appends: Mutex<Option<AppendPipe<GreetingTx<T::Tx>>>>,
-    pub(super) next_id: u64,
+    appends: AppendLink<T>,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -81,27 +78,18 @@ impl<T: Transport> NetworkFactory<T> {
         let to = MemberId(target);
         self.peers.addresses.set_fallback(to, &node.peer_urls);
         let peer = self.peers.get(to);
-        Network { to, factory: self.clone(), peer, purpose, appends: Mutex::new(None), next_id: 0 }
+        let appends = AppendLink {
+            to,
+            peer: peer.clone(),
+            peers: self.peers.clone(),
+            sync_reports: self.sync_reports.clone(),
+            silence_max: self.silence_max,
+            compress_bytes_min: self.compress_bytes_min,
+            pipe: Mutex::new(None),
+            next_id: 0,
+        };
+        Network { to, factory: self.clone(), peer, purpose, appends }
     }
-}
-
-pub(super) fn unreachable<R: Runtime>(error: &io::Error) -> RPCError<TypeConfig<R>> {
-    RPCError::Unreachable(Unreachable::new(error))
-}
-
-pub(super) fn lost<R: Runtime>(what: &'static str) -> RPCError<TypeConfig<R>> {
-    RPCError::Network(NetworkError::from_string(what))
-}
-
-fn call_error<R: Runtime>(error: &CallError) -> RPCError<TypeConfig<R>> {
-    match error {
-        CallError::NotSent(error) => unreachable(error),
-        CallError::Lost => RPCError::Network(NetworkError::new(error)),
-    }
-}
-
-fn codec_error<R: Runtime>(error: &CodecError) -> RPCError<TypeConfig<R>> {
-    RPCError::Network(NetworkError::new(error))
 }
 
 impl<T: Transport> Network<T> {
@@ -129,29 +117,7 @@ impl<T: Transport> Network<T> {
     }
 }
 
-pub(super) fn append_result<R: Runtime>(
-    reply: peer::AppendReply,
-    prev: Option<LogId>,
-    last: Option<LogId>,
-) -> Appended<R> {
-    use peer::append_reply::Outcome;
-    let response = match reply.outcome {
-        Some(Outcome::Success(_)) => AppendEntriesResponse::Success,
-        // An append from the start of the log cannot conflict.
-        Some(Outcome::Conflict(_)) if prev.is_some() => AppendEntriesResponse::Conflict,
-        Some(Outcome::HigherVote(vote)) => {
-            let vote = codec::vote_from_wire(Some(vote)).map_err(|error| codec_error(&error))?;
-            AppendEntriesResponse::HigherVote(vote)
-        }
-        Some(Outcome::Conflict(_)) | None => {
-            return Err(lost("the reply to an append has no valid outcome"));
-        }
-    };
-    Ok(response.into_stream_result(prev, last))
-}
-
 type Voted<R> = Result<VoteResponse<TypeConfig<R>>, RPCError<TypeConfig<R>>>;
-pub(super) type Appended<R> = Result<StreamAppendResult<TypeConfig<R>>, RPCError<TypeConfig<R>>>;
 
 impl<R: Runtime, T: Transport> NetStreamAppend<TypeConfig<R>> for Network<T> {
     fn stream_append<'s, S>(
@@ -164,7 +130,7 @@ impl<R: Runtime, T: Transport> NetStreamAppend<TypeConfig<R>> for Network<T> {
     {
         let stream: BoxStream<'s, Appended<R>> = match self.purpose {
             Purpose::Entries => {
-                let session = Session::new(self, input);
+                let session = Session::new(&mut self.appends, input);
                 Box::pin(stream::unfold(session, async |mut session| {
                     session.next().await.map(|result| (result, session))
                 }))

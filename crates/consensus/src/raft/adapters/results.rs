@@ -1,0 +1,53 @@
+//! Converts the replies of peers, and the failures of calls, to Raft's results.
+
+use std::io;
+
+use kvorum_proto::peer;
+use openraft::errors::{NetworkError, RPCError, Unreachable};
+use openraft::raft::{AppendEntriesResponse, StreamAppendResult};
+
+use crate::environment::Runtime;
+use crate::peers::CallError;
+use crate::peers::messages::{CodecError, LogId, TypeConfig, codec};
+
+pub(super) type Appended<R> = Result<StreamAppendResult<TypeConfig<R>>, RPCError<TypeConfig<R>>>;
+
+pub(super) fn unreachable<R: Runtime>(error: &io::Error) -> RPCError<TypeConfig<R>> {
+    RPCError::Unreachable(Unreachable::new(error))
+}
+
+pub(super) fn lost<R: Runtime>(what: &'static str) -> RPCError<TypeConfig<R>> {
+    RPCError::Network(NetworkError::from_string(what))
+}
+
+pub(super) fn call_error<R: Runtime>(error: &CallError) -> RPCError<TypeConfig<R>> {
+    match error {
+        CallError::NotSent(error) => unreachable(error),
+        CallError::Lost => RPCError::Network(NetworkError::new(error)),
+    }
+}
+
+pub(super) fn codec_error<R: Runtime>(error: &CodecError) -> RPCError<TypeConfig<R>> {
+    RPCError::Network(NetworkError::new(error))
+}
+
+pub(super) fn append_result<R: Runtime>(
+    reply: peer::AppendReply,
+    prev: Option<LogId>,
+    last: Option<LogId>,
+) -> Appended<R> {
+    use peer::append_reply::Outcome;
+    let response = match reply.outcome {
+        Some(Outcome::Success(_)) => AppendEntriesResponse::Success,
+        // An append from the start of the log cannot conflict.
+        Some(Outcome::Conflict(_)) if prev.is_some() => AppendEntriesResponse::Conflict,
+        Some(Outcome::HigherVote(vote)) => {
+            let vote = codec::vote_from_wire(Some(vote)).map_err(|error| codec_error(&error))?;
+            AppendEntriesResponse::HigherVote(vote)
+        }
+        Some(Outcome::Conflict(_)) | None => {
+            return Err(lost("the reply to an append has no valid outcome"));
+        }
+    };
+    Ok(response.into_stream_result(prev, last))
+}
