@@ -127,7 +127,7 @@ impl<E: Environment> PeerService<E> {
     async fn commit_early(&self, connection: &Connection) {
         loop {
             connection.synced.notified().await;
-            let withdrawn = self.raft.sync_reports.withdrawn();
+            let withdrawn = self.raft.withdrawn_report.get();
             let Some((vote, entry)) = connection.syncs.lock().take_common(withdrawn) else {
                 continue;
             };

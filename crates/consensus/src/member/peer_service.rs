@@ -262,7 +262,7 @@ impl<E: Environment> PeerService<E> {
             }) => {
                 // Before the reply reads how far the log is synced.
                 if let Some(synced) = withdrawn_report {
-                    self.raft.sync_reports.take_withdrawal(codec::position_from_wire(synced));
+                    self.raft.withdrawn_report.raise(codec::position_from_wire(synced));
                 }
                 Some(Body::VoteReply(self.raft.confirmation_reply()))
             }

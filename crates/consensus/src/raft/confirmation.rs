@@ -162,7 +162,7 @@ impl<E: Environment> RaftMember<E> {
         let start = self.openraft.with_raft_state(RoundStart::of::<E::Runtime>).await.ok()??;
         let own_term = self.log.vote().map_or(0, |vote| vote.term);
         let committed = start.confirmed_by([(self.id, own_term), asker])?;
-        let reported = self.sync_reports.after(committed).into_values().max();
+        let reported = self.sync_reports.newest_after(committed);
         Some(reported.map_or(ReadPosition::Committed(committed), ReadPosition::Reported))
     }
 

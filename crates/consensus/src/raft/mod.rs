@@ -2,6 +2,7 @@
 
 pub(crate) mod adapters;
 mod confirmation;
+mod early_commit;
 mod leadership;
 mod log_events;
 mod member;
@@ -22,11 +23,12 @@ use crate::environment::{Environment, Settings, Stop};
 use crate::peers::{OwnHistory, Peers};
 
 pub(crate) use self::confirmation::{Confirmations, ReadPosition};
+pub(crate) use self::early_commit::{Syncs, WithdrawnReport};
 pub(crate) use self::leadership::LeadershipTracker;
 pub(crate) use self::log_events::LogEvents;
 pub(crate) use self::progress::Progress;
 pub use self::status::{Leadership, Status};
-pub(crate) use self::sync_reports::{SyncReports, Syncs};
+pub(crate) use self::sync_reports::SyncReports;
 pub(crate) use self::view::{OpenRaft, VotedLeader};
 
 /// This member in its Raft group: openraft, its log and state, its connections, and what it knows of the leader.
@@ -43,6 +45,7 @@ pub(crate) struct RaftMember<E: Environment> {
     pub(crate) leadership: LeadershipTracker,
     pub(crate) confirmations: Confirmations,
     pub(crate) sync_reports: Arc<SyncReports>,
+    pub(crate) withdrawn_report: WithdrawnReport,
     pub(crate) progress: Progress,
     pub(crate) stop: Arc<Stop>,
     /// True once this member answers leaders and candidates. A member with an unused log waits until its peers have

@@ -2,7 +2,8 @@
 //!
 //! Where the leader and one follower are a quorum, an entry of the leader's term is committed once both have synced it. A
 //! follower that has the report need not wait for its acknowledgement to reach the leader, and for the commit index to come
-//! back. So a write at a follower takes one round trip and one sync, as at the leader.
+//! back. So a write at a follower takes one round trip and one sync, as at the leader. This is the leader's side, and
+//! [`super::early_commit`] is the follower's.
 //!
 //! ```text
 //!   follower   forward ---.           .-> sync ------.-> committed, applied, answered
@@ -31,16 +32,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_types::{MemberId, Position};
-use openraft::RaftState;
 use parking_lot::Mutex;
 
 use super::RaftMember;
-use super::confirmation::is_majority;
 use super::log_events::LogEvents;
 use crate::environment::Environment;
-use crate::peers::messages::{TypeConfig, Vote};
 
-/// The reports that this member sends as a leader, and those that it ignores as a follower.
+/// The reports that this member sends as a leader.
 pub(crate) struct SyncReports {
     pub(super) log_events: Arc<LogEvents>,
     /// The followers that get reports now.
@@ -49,9 +47,6 @@ pub(crate) struct SyncReports {
     sent: Mutex<BTreeMap<MemberId, Report>>,
     /// The time since which all rounds have waited in vain for a reported entry.
     blocked_since: Mutex<Option<Duration>>,
-    /// The newest report that a leader has withdrawn from this member. A restart may forget it: it ends the connections that
-    /// had the reports.
-    withdrawn: Mutex<Option<Position>>,
 }
 
 /// The newest report to one follower.
@@ -69,7 +64,6 @@ impl SyncReports {
             recipients: Mutex::default(),
             sent: Mutex::default(),
             blocked_since: Mutex::default(),
-            withdrawn: Mutex::default(),
         }
     }
 
@@ -97,6 +91,11 @@ impl SyncReports {
         reports.filter(|(_, synced)| synced.term == committed.term && *synced > committed).collect()
     }
 
+    /// The newest report of an entry after `committed`, in its term.
+    pub(super) fn newest_after(&self, committed: Position) -> Option<Position> {
+        self.after(committed).into_values().max()
+    }
+
     /// The report to withdraw from a follower that gets no further ones.
     pub(super) fn to_withdraw(
         &self,
@@ -117,16 +116,6 @@ impl SyncReports {
         }
     }
 
-    /// Ignores a leader's reports up to `synced` from now on.
-    pub(crate) fn take_withdrawal(&self, synced: Position) {
-        let mut withdrawn = self.withdrawn.lock();
-        *withdrawn = withdrawn.max(Some(synced));
-    }
-
-    pub(crate) fn withdrawn(&self) -> Option<Position> {
-        *self.withdrawn.lock()
-    }
-
     /// Records a round that has waited in vain for a reported entry.
     pub(super) fn record_blocked(&self, now: Duration) {
         self.blocked_since.lock().get_or_insert(now);
@@ -134,41 +123,6 @@ impl SyncReports {
 
     pub(super) fn record_unblocked(&self) {
         *self.blocked_since.lock() = None;
-    }
-}
-
-/// A follower's record of the syncs on one append connection.
-#[derive(Default)]
-pub(crate) struct Syncs {
-    /// The leader's vote, and the last entry that this member has acknowledged to it.
-    acknowledged: Option<(Vote, Position)>,
-    reported: Option<Position>,
-    /// The last result of [`Syncs::take_common`].
-    taken: Option<Position>,
-}
-
-impl Syncs {
-    pub(crate) fn record_acknowledged(&mut self, vote: Vote, last: Position) {
-        self.acknowledged = Some((vote, last));
-    }
-
-    pub(crate) fn record_report(&mut self, synced: Position) {
-        self.reported = self.reported.max(Some(synced));
-    }
-
-    /// The newest entry of the leader's term that both have synced, with the leader's vote. None if it was returned before.
-    /// A report up to `withdrawn` does not count.
-    pub(crate) fn take_common(&mut self, withdrawn: Option<Position>) -> Option<(Vote, Position)> {
-        let (vote, acknowledged) = self.acknowledged?;
-        let reported = self.reported.filter(|reported| Some(*reported) > withdrawn)?;
-        // Two copies of an entry of an earlier term do not commit it (Raft thesis 3.6.2).
-        let is_of_term = [acknowledged, reported].iter().all(|it| it.term == vote.leader_id.term);
-        let common = acknowledged.min(reported);
-        if !is_of_term || Some(common) <= self.taken {
-            return None;
-        }
-        self.taken = Some(common);
-        Some((vote, common))
     }
 }
 
@@ -193,21 +147,10 @@ impl<E: Environment> RaftMember<E> {
         since.is_some_and(|since| self.now() >= since + self.election_timeout())
     }
 
-    /// True if this member still follows the leader of `vote`, and the two are a quorum.
-    pub(crate) async fn is_quorum_with(&self, vote: Vote) -> bool {
-        let pair = [self.id, MemberId(vote.leader_id.voted_for)];
-        // Raft's metrics may lag behind an entry that is acknowledged already.
-        let judge = move |state: &RaftState<TypeConfig<E::Runtime>>| {
-            let membership = state.membership_state.effective().membership();
-            *state.vote_ref() == vote && is_majority(membership, |id| pair.contains(&id))
-        };
-        self.openraft.with_raft_state(judge).await.unwrap_or(false)
-    }
-
     /// The newest entry that this leader has reported and not committed.
     pub(crate) fn uncommitted_report(&self) -> Option<Position> {
         self.leading_term()?;
-        self.sync_reports.after(self.log.committed()?).into_values().max()
+        self.sync_reports.newest_after(self.log.committed()?)
     }
 
     /// Waits for the commit of a reported entry, for a heartbeat interval at most. False if it has not come.
@@ -220,26 +163,6 @@ impl<E: Environment> RaftMember<E> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn only_an_entry_of_the_leaders_term_that_both_have_synced_is_common() {
-        let common = |acknowledged: (u64, u64), reported: (u64, u64)| {
-            let mut syncs = Syncs::default();
-            let vote = Vote::new_committed(7, 1);
-            syncs.record_acknowledged(vote, Position::new(acknowledged.0, acknowledged.1));
-            assert_eq!(syncs.take_common(None), None);
-            syncs.record_report(Position::new(reported.0, reported.1));
-            assert_eq!(syncs.take_common(syncs.reported), None, "it is withdrawn");
-            let common = syncs.take_common(None).map(|(_, entry)| entry.index);
-            assert_eq!(syncs.take_common(None), None);
-            common
-        };
-        assert_eq!(common((7, 20), (7, 22)), Some(20));
-        assert_eq!(common((7, 22), (7, 20)), Some(20));
-        assert_eq!(common((6, 20), (7, 22)), None, "the follower has only older entries");
-        assert_eq!(common((7, 22), (6, 20)), None);
-        assert_eq!(common((7, 22), (8, 30)), None, "the report is of a later leadership");
-    }
 
     #[test]
     fn reads_cover_the_newest_reports_that_are_not_committed() {

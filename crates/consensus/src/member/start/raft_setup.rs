@@ -18,7 +18,9 @@ use crate::peers::{Addresses, Greeter, OwnHistory, Peers};
 use crate::raft::adapters::{
     AppliedIndex, LogStore, NetworkFactory, PurgeLimit, SoleMember, StateMachine,
 };
-use crate::raft::{Confirmations, LeadershipTracker, Progress, RaftMember, SyncReports};
+use crate::raft::{
+    Confirmations, LeadershipTracker, Progress, RaftMember, SyncReports, WithdrawnReport,
+};
 use crate::storage::Transfers;
 
 /// Builds Raft, which does nothing before it is told to run.
@@ -77,6 +79,7 @@ pub(super) async fn build_raft<E: Environment>(
         leadership: LeadershipTracker::new(transfers.clock.clone()),
         confirmations: Confirmations::default(),
         sync_reports,
+        withdrawn_report: WithdrawnReport::default(),
         progress: Progress::default(),
         stop: stop.clone(),
         admitted: watch::Sender::new(false),
