@@ -11,9 +11,10 @@ use kvorum_types::{LeaseId, MemberId};
 
 use crate::harness::files::is_log_sync;
 use crate::harness::{
-    Cluster, Gate, JoinHandle, Node, Plan, PlannedFault, body_of, eventually, get_here, grant,
-    pause, simulate, sleep, spawn, timeout,
+    Cluster, Gate, JoinHandle, NOT_STRICT, Node, Plan, PlannedFault, body_of, eventually, get_here,
+    grant, pause, remove, simulate, sleep, spawn, timeout,
 };
+use crate::snapshots::{count_snapshots, write_past_a_checkpoint};
 
 /// Long enough for several heartbeats, and shorter than half an election timeout.
 const WHILE: Duration = Duration::from_millis(150);
@@ -338,6 +339,64 @@ fn a_leader_can_wait_for_a_put_that_a_follower_has_answered() {
         cluster.network.heal();
         leader.member.wait_for_early_commits().await;
         assert_eq!(leader.get_here("new").as_deref(), Some("value"));
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn a_removal_that_followers_commit_first_hides_no_put_from_reads() {
+    simulate(|| async {
+        let mut cluster = Cluster::announced(Plan::members(3)).await;
+        cluster.agree().await;
+        sleep(WHILE).await;
+        let [leader, removed, other] = roles(&cluster).await;
+        let id = removed.id;
+        lose_acknowledgements(&cluster);
+        let member = leader.member.clone();
+        let before = member.status().last_index;
+        let removal = spawn(async move { member.change_members(remove(id), NOT_STRICT).await });
+        eventually("the removal's entry", || leader.member.status().last_index > before).await;
+        other.put("new", "value").await.expect("a put");
+        assert_eq!(leader.get_here("new"), None);
+        let read = begin_get(leader, "new");
+        sleep(WHILE).await;
+        cluster.network.clear_filter();
+        assert_eq!(read.await.expect("no panic").as_deref(), Some("value"));
+        removal.await.expect("no panic").expect("a removal");
+        cluster.wait_for_end(id).await;
+        cluster.all_serve().await;
+        cluster.agree().await;
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn a_follower_with_an_open_report_takes_a_snapshot_and_commits_early_again() {
+    simulate(|| async {
+        let cluster = Cluster::announced(Plan::small_log(3)).await;
+        cluster.agree().await;
+        sleep(WHILE).await;
+        let [leader, follower, _] = roles(&cluster).await;
+        lose_acknowledgements(&cluster);
+        follower.put("first", "value").await.expect("a put");
+        assert_eq!(leader.get_here("first"), None);
+        let id = follower.id;
+        cluster
+            .network
+            .set_filter(move |_, to, channel, _| to != id || channel == Channel::Control);
+        let snapshots = count_snapshots(&cluster.network);
+        write_past_a_checkpoint(&cluster, "missed").await;
+        cluster.network.clear_filter();
+        cluster.agree().await;
+        assert_ne!(snapshots.load(Ordering::Relaxed), 0);
+
+        cluster.all_serve().await;
+        sleep(WHILE).await;
+        lose_acknowledgements(&cluster);
+        timeout(WHILE, follower.put("second", "value")).await.expect("an answer").expect("a put");
+        let read = begin_get(leader, "second");
+        cluster.network.clear_filter();
+        assert_eq!(read.await.expect("no panic").as_deref(), Some("value"));
         cluster.stop().await;
     });
 }

@@ -5,6 +5,7 @@ pub mod autopilot;
 mod bootstraps;
 mod copies;
 mod directories;
+mod early_commits;
 mod errors;
 mod grow;
 mod hashes;
