@@ -6,6 +6,7 @@
 //! time. This is the measure of the Raft thesis (4.2.1), without its rounds.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_types::MemberId;
@@ -84,9 +85,24 @@ impl<E: Environment> RaftMember<E> {
         last.is_some_and(|at| self.now().saturating_sub(at) < within)
     }
 
+    /// Drops the entries that all members have from the log's memory.
+    pub(crate) fn evict_replicated(&self) {
+        if let Some(last) = self.held_by_all() {
+            self.log.shorten_tail(last);
+        }
+    }
+
+    /// Evicts entries as fast as new ones arrive. With a timer alone, their memory would grow with the rate of writes.
+    pub(crate) async fn evict_on_growth(self: Arc<Self>) {
+        loop {
+            self.sync_reports.log_events.wait_for_growth().await;
+            self.evict_replicated();
+        }
+    }
+
     /// The last index that all other members hold, as far as this leader knows, and that is applied here. None if some
     /// member holds nothing.
-    pub(crate) fn held_by_all(&self) -> Option<u64> {
+    fn held_by_all(&self) -> Option<u64> {
         let applied = self.reader.applied().map(|applied| applied.index);
         let others = self.matched_by_others().into_iter();
         others.map(|(_, matched)| matched).fold(applied, Option::min)

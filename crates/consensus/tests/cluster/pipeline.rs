@@ -172,3 +172,23 @@ fn questions_do_not_pile_up_at_a_member_that_does_not_answer() {
         cluster.stop().await;
     });
 }
+
+#[test]
+fn a_burst_of_writes_leaves_memory_as_soon_as_all_members_have_it() {
+    for member_count in [1, 3] {
+        simulate(move || async move {
+            let cluster = Cluster::start(Plan::members(member_count)).await;
+            cluster.all_serve().await;
+            let leader = cluster.node(cluster.leader().await);
+            let value = "x".repeat(128 << 10);
+            for _ in 0..64 {
+                leader.put("key", &value).await.expect("a put");
+                for node in &cluster.nodes {
+                    let tail_bytes = node.member.log_stats().tail_bytes;
+                    assert!(tail_bytes < 3 << 20, "member {} holds {tail_bytes} bytes", node.id);
+                }
+            }
+            cluster.stop().await;
+        });
+    }
+}

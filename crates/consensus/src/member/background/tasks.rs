@@ -65,6 +65,7 @@ pub(crate) fn spawn_all<E: Environment>(components: &Arc<Components<E>>, marker:
     raft.spawn(fetcher.run());
     raft.spawn(components.peer_service().run_offers());
     raft.spawn(queues.sweep(raft.clone(), elections.watchdog.clone()));
+    raft.spawn(raft.clone().evict_on_growth());
     // Not `raft.spawn`, which would cancel this task at the very stop that it waits for.
     E::spawn(shut_down_after_fatal(components.clone()));
     raft.spawn(health.clone().save_starts(transfers.clone()));
@@ -102,9 +103,7 @@ impl Queues {
             proposals.sweep(timeout, error);
             reads.sweep(timeout);
             leases.sweep(timeout, raft.leadership.lease_error());
-            if let Some(last) = raft.held_by_all() {
-                raft.log.shorten_tail(last);
-            }
+            raft.evict_replicated();
             if let Some(hung) = watchdog.check(raft.settings.step_time_max) {
                 raft.stop.fail(hung);
             }

@@ -334,6 +334,7 @@ impl<R: Runtime> RaftLogStorage<TypeConfig<R>> for LogStore {
             note_failure(&stop, &done);
             callback.io_completed(done);
         };
+        self.events.record_append(log_entries.iter().map(|entry| entry.payload.len()).sum());
         self.log.append(log_entries, Box::new(done));
         if let Some((_, history)) = &self.history {
             leaderships.into_iter().for_each(|leadership| history.appended(leadership));
