@@ -35,6 +35,7 @@ impl LeaseDeadlines {
         // Clients could not renew leases that ended during a hold, so all restart, as with a new leader.
         let is_released = std::mem::replace(&mut state.is_held, is_held) && !is_held;
         if state.active_term.is_some() && (state.active_term != leading_term || is_released) {
+            state.is_resuming = state.active_term == leading_term;
             state.active_term = None;
             let known = state.deadlines.demote();
             // Dropping the deadlines of many leases takes a while, so the lock is released first.
@@ -79,6 +80,9 @@ impl LeaseDeadlines {
     fn log_promotion(&self, state: &mut State, term: u64) {
         let Some(begun) = state.promotes_since.take() else { return };
         let leases = state.deadlines.stats().known_count;
+        if std::mem::take(&mut state.is_resuming) {
+            return tracing::info!(term, leases, "lease expiry resumes with new deadlines");
+        }
         let waited = begun.saturating_sub(state.leads_since);
         let walked = self.clock.now().saturating_sub(begun);
         tracing::info!(

@@ -62,6 +62,8 @@ pub(super) struct State {
     pub(super) promotes_since: Option<Duration>,
     /// True while no lease expires: a CORRUPT alarm forbids deleting keys, or keep-alives are blocked.
     pub(super) is_held: bool,
+    /// True if the current promotion follows a hold, and no election.
+    pub(super) is_resuming: bool,
     pub(super) slot: Slot,
     /// True if the next job is to be a checkpoint, false if it is to be an expiry. If there is none of that kind, the
     /// other kind is next.
@@ -91,6 +93,7 @@ impl LeaseDeadlines {
             leads_since: Duration::ZERO,
             promotes_since: None,
             is_held: false,
+            is_resuming: false,
             slot: Slot::Free,
             is_checkpoints_turn: true,
             sleeps: false,

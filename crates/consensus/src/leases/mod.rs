@@ -25,7 +25,7 @@
 //! - A leader's decision to expire leases contains its term, and the state machine ignores it in an entry of any other
 //!   term. It is never forwarded and never sent again, so a leader that was suspended expires no lease either.
 //! - A lease that is being expired is not renewed. Its keep-alives wait until that has succeeded or failed.
-//! - While the alarm CORRUPT stands, no lease expires. After it every lease starts with the whole TTL.
+//! - While the alarm CORRUPT stands or reads are blocked, no lease expires. After that every lease starts with the whole TTL.
 //!
 //! # Why a lease does not expire much too late
 //!

@@ -146,14 +146,18 @@ impl<E: Environment> Member<E> {
         self.inner.reads.barrier().await
     }
 
-    /// On a leader, waits for the writes that followers may have acknowledged before it has committed them. Unlike
-    /// [`Member::read_barrier`] it needs no quorum and promises nothing: it waits for a commit for one heartbeat interval.
+    /// On a leader, waits for the writes that followers may have acknowledged before it has applied them. Unlike
+    /// [`Member::read_barrier`] it needs no quorum and promises nothing: it waits a heartbeat interval for the commit, and an
+    /// election timeout for the applier.
     pub async fn wait_for_early_commits(&self) {
-        if let Some(entry) = self.inner.raft.uncommitted_report()
-            && self.inner.raft.is_committed_soon(entry).await
-        {
+        let raft = &self.inner.raft;
+        if let Some(entry) = raft.uncommitted_report() {
+            raft.is_committed_soon(entry).await;
+        }
+        if let Some(committed) = raft.leading_term().and(raft.log.committed()) {
             // After an error the caller goes on with the state that there is.
-            let _ = self.applied_up_to(entry.index).await;
+            let applied = Box::pin(self.applied_up_to(committed.index));
+            drop(E::timeout(raft.election_timeout(), applied).await);
         }
     }
 

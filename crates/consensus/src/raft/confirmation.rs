@@ -168,7 +168,7 @@ impl<E: Environment> RaftMember<E> {
 
     /// Runs a round and returns a committed entry that covers all writes acknowledged before it began. None if this member does
     /// not lead, has committed nothing in its term yet, or too many voters have voted for a later leader. None also if a
-    /// reported entry is not committed soon.
+    /// reported entry is not committed in time.
     pub(crate) async fn confirm(self: &Arc<Self>) -> Option<Position> {
         let start = self.openraft.with_raft_state(RoundStart::of::<E::Runtime>).await.ok()??;
         let reports = start.committed.map(|committed| self.sync_reports.after(committed));
@@ -188,11 +188,13 @@ impl<E: Environment> RaftMember<E> {
             confirmed_by_id.insert(answer.by, answer.voted_term <= start.term);
             answer.limit(&mut reports);
         }
-        let read = self.cover_reports(start.committed?, reports, answers).await;
-        match read {
-            Some(_) => self.sync_reports.record_unblocked(),
-            None => self.sync_reports.record_blocked(self.now()),
-        }
+        let covering = Box::pin(self.cover_reports(start.committed?, &mut reports, answers));
+        // Another round would wait for newer reports. So with less time than a voter may lag, none might ever succeed.
+        let Ok(read) = E::timeout(self.report_lag_max(), covering).await else {
+            self.record_blocked_reads(&reports);
+            return None;
+        };
+        self.sync_reports.record_unblocked();
         read
     }
 
@@ -200,13 +202,14 @@ impl<E: Environment> RaftMember<E> {
     async fn cover_reports(
         &self,
         committed: Position,
-        mut reports: BTreeMap<MemberId, Position>,
+        reports: &mut BTreeMap<MemberId, Position>,
         mut answers: mpsc::Receiver<Answer>,
     ) -> Option<Position> {
         while let Some(reported) = reports.values().copied().max().filter(|it| *it > committed) {
-            match E::select2(pin!(self.is_committed_soon(reported)), pin!(answers.recv())).await {
+            let commit = self.sync_reports.log_events.wait_for_commit(&self.log, reported);
+            match E::select2(pin!(commit), pin!(answers.recv())).await {
                 Select2::First(is_committed) => return is_committed.then_some(reported),
-                Select2::Second(answer) => answer?.limit(&mut reports),
+                Select2::Second(answer) => answer?.limit(reports),
             }
         }
         Some(committed)

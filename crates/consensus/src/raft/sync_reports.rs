@@ -25,10 +25,11 @@
 //!
 //! If that follower is lost, reads and keep-alives wait until the other one has synced the reported entry. Three rules limit
 //! the harm. A leader reports only while all voters keep up. When one does not, the leader withdraws the reports
-//! that are not committed. And no lease expires while reads are blocked for long.
+//! that are not committed. And no lease expires while reads are blocked.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use kvorum_types::{MemberId, Position};
@@ -45,8 +46,8 @@ pub(crate) struct SyncReports {
     recipients: Mutex<BTreeSet<MemberId>>,
     /// The newest report to each follower, also to one that is no recipient or no member any more.
     sent: Mutex<BTreeMap<MemberId, Report>>,
-    /// The time since which all rounds have waited in vain for a reported entry.
-    blocked_since: Mutex<Option<Duration>>,
+    /// True if the last round has waited in vain for a reported entry.
+    is_blocked: AtomicBool,
 }
 
 /// The newest report to one follower.
@@ -63,7 +64,7 @@ impl SyncReports {
             log_events,
             recipients: Mutex::default(),
             sent: Mutex::default(),
-            blocked_since: Mutex::default(),
+            is_blocked: AtomicBool::new(false),
         }
     }
 
@@ -116,13 +117,8 @@ impl SyncReports {
         }
     }
 
-    /// Records a round that has waited in vain for a reported entry.
-    pub(super) fn record_blocked(&self, now: Duration) {
-        self.blocked_since.lock().get_or_insert(now);
-    }
-
     pub(super) fn record_unblocked(&self) {
-        *self.blocked_since.lock() = None;
+        self.is_blocked.store(false, Ordering::Relaxed);
     }
 }
 
@@ -131,20 +127,41 @@ impl<E: Environment> RaftMember<E> {
     pub(crate) fn choose_report_recipients(&self) {
         let mut followers = self.voters();
         followers.retain(|id| !self.is_me(*id));
-        if !followers.iter().all(|id| self.keeps_up(*id, self.election_timeout() / 2)) {
+        if !followers.iter().all(|id| self.keeps_up(*id, self.report_lag_max())) {
             followers.clear();
         }
         followers.retain(|follower| self.is_quorum(|id| id == *follower || self.is_me(id)));
         self.sync_reports.set_recipients(followers.into_iter().collect());
     }
 
-    /// True if this leader's rounds have waited for a reported entry for an election timeout, so that no lease can be renewed.
+    /// The longest lag of a voter at which reports are still sent.
+    pub(super) fn report_lag_max(&self) -> Duration {
+        self.election_timeout() / 2
+    }
+
+    /// Records a round that has waited in vain for the commit of these reports.
+    pub(super) fn record_blocked_reads(&self, reports: &BTreeMap<MemberId, Position>) {
+        self.sync_reports.is_blocked.store(true, Ordering::Relaxed);
+        if let Some((follower, entry)) = reports.iter().max_by_key(|(_, entry)| **entry)
+            && let Some(suppressed) = self.may_warn("reads blocked")
+        {
+            tracing::warn!(
+                %follower,
+                %entry,
+                suppressed,
+                "reads and lease expiry wait for an entry that a follower may have committed: check the followers' disks \
+                 and links"
+            );
+        }
+    }
+
+    /// True while this leader's rounds wait in vain for a reported entry, so that no lease can be renewed.
     pub(crate) fn are_reads_blocked(&self) -> bool {
-        if self.leading_term().is_none() {
+        // No round may follow to say so, if this member is now alone or a follower.
+        if self.uncommitted_report().is_none() {
             self.sync_reports.record_unblocked();
         }
-        let since = *self.sync_reports.blocked_since.lock();
-        since.is_some_and(|since| self.now() >= since + self.election_timeout())
+        self.sync_reports.is_blocked.load(Ordering::Relaxed)
     }
 
     /// The newest entry that this leader has reported and not committed.

@@ -11,8 +11,8 @@ use kvorum_types::{LeaseId, MemberId};
 
 use crate::harness::files::is_log_sync;
 use crate::harness::{
-    Cluster, Gate, JoinHandle, NOT_STRICT, Node, Plan, PlannedFault, body_of, eventually, get_here,
-    grant, pause, remove, simulate, sleep, spawn, timeout,
+    Cluster, Gate, JoinHandle, NOT_STRICT, Node, Plan, PlannedFault, block_until, body_of,
+    eventually, get_here, grant, pause, remove, simulate, sleep, spawn, timeout,
 };
 use crate::snapshots::{count_snapshots, write_past_a_checkpoint};
 
@@ -64,6 +64,15 @@ async fn count_during_puts(cluster: &Cluster, is_counted: fn(&Body) -> bool) -> 
         }
     }
     count.load(Ordering::Relaxed)
+}
+
+/// Kills a follower that has answered a put, which the leader cannot commit until the filter is cleared.
+async fn block_reads(cluster: &mut Cluster, lost: MemberId, behind: MemberId) {
+    cluster.network.set_filter(move |from, to, channel, _| {
+        channel != Channel::Append || (to != behind && from != lost)
+    });
+    cluster.node(lost).put("new", "value").await.expect("a put");
+    cluster.take(lost).kill().await;
 }
 
 /// Starts a linearizable read of a key.
@@ -306,11 +315,7 @@ fn a_lease_survives_while_its_keep_alives_wait_for_a_reported_entry() {
         let [leader, lost, behind] = roles(&cluster).await.map(|node| node.id);
         let member = cluster.node(leader).member.clone();
         grant(&member, 1, TTL).await.expect("a grant");
-        cluster.network.set_filter(move |from, to, channel, _| {
-            channel != Channel::Append || (to != behind && from != lost)
-        });
-        cluster.node(lost).put("new", "value").await.expect("a put");
-        cluster.take(lost).kill().await;
+        block_reads(&mut cluster, lost, behind).await;
         let blocked =
             timeout(Duration::from_secs(2 * TTL as u64), member.keep_alive(LeaseId(1))).await;
         assert!(blocked.is_err(), "{blocked:?}");
@@ -396,6 +401,72 @@ fn a_follower_with_an_open_report_takes_a_snapshot_and_commits_early_again() {
         timeout(WHILE, follower.put("second", "value")).await.expect("an answer").expect("a put");
         let read = begin_get(leader, "second");
         cluster.network.clear_filter();
+        assert_eq!(read.await.expect("no panic").as_deref(), Some("value"));
+        cluster.stop().await;
+    });
+}
+
+/// The near follower completes the quorum of each round, and the commit comes over a heartbeat interval later.
+#[test]
+fn reads_go_on_beside_writes_while_one_follower_is_far_and_the_other_syncs_slowly() {
+    simulate(|| async {
+        const DELAY: Duration = Duration::from_millis(80);
+        let cluster = start(3).await;
+        let [leader, near, far] = roles(&cluster).await;
+        cluster.network.slow_down(far.id, leader.id, DELAY);
+        near.disk.set_hook(|op| {
+            if is_log_sync(op) {
+                block_until(sleep(DELAY));
+            }
+        });
+        let reads = async {
+            sleep(WHILE).await;
+            for node in [leader, near, far] {
+                timeout(3 * WHILE, node.get("key")).await.expect("a read");
+            }
+        };
+        let writes = async {
+            for _ in 0..300 {
+                leader.begin_put("key").await;
+            }
+        };
+        futures_util::join!(reads, writes);
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn a_lease_survives_if_its_blocked_keep_alive_was_an_election_timeout_early() {
+    simulate(|| async {
+        const TTL: i64 = 2;
+        let mut cluster = start(3).await;
+        let [leader, lost, behind] = roles(&cluster).await.map(|node| node.id);
+        let member = cluster.node(leader).member.clone();
+        grant(&member, 1, TTL).await.expect("a grant");
+        sleep(Duration::from_millis(1_600)).await;
+        block_reads(&mut cluster, lost, behind).await;
+        assert!(timeout(Duration::from_secs(1), member.keep_alive(LeaseId(1))).await.is_err());
+        cluster.network.clear_filter();
+        assert_eq!(member.keep_alive(LeaseId(1)).await, Ok(TTL));
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn a_leader_can_wait_for_a_put_that_it_has_committed_and_not_applied() {
+    simulate(|| async {
+        let cluster = start(3).await;
+        let [leader, follower, _] = roles(&cluster).await;
+        leader.applier.close();
+        follower.put("new", "value").await.expect("a put");
+        pause().await;
+        let member = leader.member.clone();
+        let read = spawn(async move {
+            member.wait_for_early_commits().await;
+            get_here(&member, "new")
+        });
+        pause().await;
+        leader.applier.open();
         assert_eq!(read.await.expect("no panic").as_deref(), Some("value"));
         cluster.stop().await;
     });

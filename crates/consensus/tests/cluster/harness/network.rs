@@ -149,6 +149,11 @@ impl Network {
         self.world.cut(&[way(from, to)]);
     }
 
+    /// Delays everything that `from` sends to `to`.
+    pub fn slow_down(&self, from: MemberId, to: MemberId, delay: Duration) {
+        self.world.slow_down(way(from, to), delay);
+    }
+
     /// Delivers the messages that were held back, in order.
     pub fn release(&self, from: MemberId, to: MemberId) {
         self.world.mend(&[way(from, to)]);
