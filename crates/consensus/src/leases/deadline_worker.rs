@@ -31,11 +31,10 @@ impl LeaseDeadlines {
         let mut state = self.state.lock();
         state.sleeps = false;
         let leading_term = state.leads.map(|leads| leads.term);
-        let is_held = self.is_corrupt() || state.leads.is_some_and(|leads| leads.are_reads_blocked);
-        // Clients could not renew leases that ended during a hold, so all restart, as with a new leader.
+        let is_held = self.is_corrupt();
+        // Clients could not renew leases that ended during a CORRUPT alarm, so all restart, as with a new leader.
         let is_released = std::mem::replace(&mut state.is_held, is_held) && !is_held;
         if state.active_term.is_some() && (state.active_term != leading_term || is_released) {
-            state.is_resuming = state.active_term == leading_term;
             state.active_term = None;
             let known = state.deadlines.demote();
             // Dropping the deadlines of many leases takes a while, so the lock is released first.
@@ -69,9 +68,9 @@ impl LeaseDeadlines {
         let has_applied = self.reader.applied().is_some_and(|applied| applied.term == leads.term);
         if has_applied {
             state.active_term = Some(leads.term);
-            let now = self.clock.now();
+            let now = state.pauses.lease_time(self.clock.now());
             state.deadlines.promote(self.reader.leases(), now, self.extend);
-            state.promotes_since = Some(now);
+            state.promotes_since = Some(self.clock.now());
         }
         has_applied
     }
@@ -80,9 +79,6 @@ impl LeaseDeadlines {
     fn log_promotion(&self, state: &mut State, term: u64) {
         let Some(begun) = state.promotes_since.take() else { return };
         let leases = state.deadlines.stats().known_count;
-        if std::mem::take(&mut state.is_resuming) {
-            return tracing::info!(term, leases, "lease expiry resumes with new deadlines");
-        }
         let waited = begun.saturating_sub(state.leads_since);
         let walked = self.clock.now().saturating_sub(begun);
         tracing::info!(
@@ -100,7 +96,7 @@ impl LeaseDeadlines {
         if !matches!(state.slot, Slot::Free) {
             return false;
         }
-        let now = self.clock.now();
+        let now = state.pauses.lease_time(self.clock.now());
         // Checkpoints and expiry take turns, so that neither delays the other.
         for _ in 0..2 {
             let decision = if state.is_checkpoints_turn {
@@ -138,9 +134,9 @@ impl LeaseDeadlines {
         };
         let is_busy = !matches!(state.slot, Slot::Free);
         let is_unconfirmed = state.leads.is_none_or(|leads| !leads.is_confirmed);
-        let left = next.saturating_sub(self.clock.now());
+        let left = next.saturating_sub(state.pauses.lease_time(self.clock.now()));
         // The notifier wakes the worker earlier if a job ends or the leadership changes.
-        let time = if is_busy || is_unconfirmed || state.is_held {
+        let time = if is_busy || is_unconfirmed || state.is_held || state.pauses.is_paused() {
             CHECK_INTERVAL
         } else {
             left.min(CHECK_INTERVAL)

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::decisions::Job;
+use super::pauses::Pauses;
 use crate::environment::{Clock, Notifier, Settings};
 
 /// Number of leases handled before the lock is released for others.
@@ -51,7 +52,9 @@ pub(crate) struct LeaseDeadlines {
 }
 
 pub(super) struct State {
+    /// In [lease time](Pauses::lease_time).
     pub(super) deadlines: Deadlines,
+    pub(super) pauses: Pauses,
     /// The term in which this member keeps the deadlines. None while it does not.
     pub(super) active_term: Option<u64>,
     /// The latest leadership state. None while this member does not lead.
@@ -60,10 +63,8 @@ pub(super) struct State {
     pub(super) leads_since: Duration,
     /// Time at which the current promotion began.
     pub(super) promotes_since: Option<Duration>,
-    /// True while no lease expires: a CORRUPT alarm forbids deleting keys, or keep-alives are blocked.
+    /// True while a CORRUPT alarm is active. It forbids deleting keys, so no lease expires.
     pub(super) is_held: bool,
-    /// True if the current promotion follows a hold, and no election.
-    pub(super) is_resuming: bool,
     pub(super) slot: Slot,
     /// True if the next job is to be a checkpoint, false if it is to be an expiry. If there is none of that kind, the
     /// other kind is next.
@@ -88,12 +89,12 @@ impl LeaseDeadlines {
     ) -> LeaseDeadlines {
         let state = Mutex::new(State {
             deadlines: Deadlines::new(settings.lease_checkpoint_interval),
+            pauses: Pauses::default(),
             active_term: None,
             leads: None,
             leads_since: Duration::ZERO,
             promotes_since: None,
             is_held: false,
-            is_resuming: false,
             slot: Slot::Free,
             is_checkpoints_turn: true,
             sleeps: false,
@@ -110,6 +111,8 @@ impl LeaseDeadlines {
                 state.leads_since = self.clock.now();
             }
             state.leads = leads;
+            let is_blocked = leads.is_some_and(|leads| leads.are_reads_blocked);
+            state.pauses.set_paused(is_blocked, self.clock.now());
             drop(state);
             self.notifier.notify();
         }
@@ -126,7 +129,7 @@ impl LeaseDeadlines {
                 // contains these events. It may contain later ones too, which do no harm when they are handled again.
                 continue;
             }
-            let now = self.clock.now();
+            let now = state.pauses.lease_time(self.clock.now());
             for event in events {
                 state.deadlines.on_event(event, now);
             }
@@ -149,7 +152,7 @@ impl LeaseDeadlines {
                 return None;
             }
             let view = self.reader.leases();
-            let now = self.clock.now();
+            let now = state.pauses.lease_time(self.clock.now());
             for id in ids {
                 let renewal = state.deadlines.renew(*id, now, &view);
                 debug_assert_ne!(
@@ -184,7 +187,7 @@ impl LeaseDeadlines {
         for ids in ids.chunks(LEASES_PER_TURN) {
             let state = self.state.lock();
             state.active_term.filter(|active| term.is_none_or(|term| term == *active))?;
-            let now = self.clock.now();
+            let now = state.pauses.lease_time(self.clock.now());
             found.extend(ids.iter().map(|id| state.deadlines.remaining(*id, now)));
         }
         Some(found)

@@ -25,7 +25,9 @@
 //! - A leader's decision to expire leases contains its term, and the state machine ignores it in an entry of any other
 //!   term. It is never forwarded and never sent again, so a leader that was suspended expires no lease either.
 //! - A lease that is being expired is not renewed. Its keep-alives wait until that has succeeded or failed.
-//! - While the alarm CORRUPT stands or reads are blocked, no lease expires. After that every lease starts with the whole TTL.
+//! - While the alarm CORRUPT stands, no lease expires. After it every lease starts with the whole TTL.
+//! - Once reads are found blocked, the time of leases [pauses]. New TTLs instead would keep an abandoned lease
+//!   for ever if that happens often.
 //!
 //! # Why a lease does not expire much too late
 //!
@@ -36,6 +38,7 @@ mod deadline_worker;
 mod decisions;
 mod jobs;
 mod lease_deadlines;
+mod pauses;
 mod request_task;
 mod requests;
 mod time_to_live;

@@ -170,6 +170,8 @@ impl<E: Environment> RaftMember<E> {
     /// not lead, has committed nothing in its term yet, or too many voters have voted for a later leader. None also if a
     /// reported entry is not committed in time.
     pub(crate) async fn confirm(self: &Arc<Self>) -> Option<Position> {
+        // Another round would wait for newer reports. So with less time than a voter may lag, none might ever succeed.
+        let deadline = self.now() + self.report_lag_max();
         let start = self.openraft.with_raft_state(RoundStart::of::<E::Runtime>).await.ok()??;
         let reports = start.committed.map(|committed| self.sync_reports.after(committed));
         let mut reports = reports.unwrap_or_default();
@@ -189,8 +191,8 @@ impl<E: Environment> RaftMember<E> {
             answer.limit(&mut reports);
         }
         let covering = Box::pin(self.cover_reports(start.committed?, &mut reports, answers));
-        // Another round would wait for newer reports. So with less time than a voter may lag, none might ever succeed.
-        let Ok(read) = E::timeout(self.report_lag_max(), covering).await else {
+        let time_left = deadline.saturating_sub(self.now()).max(self.heartbeat_interval());
+        let Ok(read) = E::timeout(time_left, covering).await else {
             self.record_blocked_reads(&reports);
             return None;
         };

@@ -25,7 +25,7 @@
 //!
 //! If that follower is lost, reads and keep-alives wait until the other one has synced the reported entry. Three rules limit
 //! the harm. A leader reports only while all voters keep up. When one does not, the leader withdraws the reports
-//! that are not committed. And no lease expires while reads are blocked.
+//! that are not committed. And the time of leases stops when a round has waited in vain.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

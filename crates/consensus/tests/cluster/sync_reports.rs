@@ -471,3 +471,39 @@ fn a_leader_can_wait_for_a_put_that_it_has_committed_and_not_applied() {
         cluster.stop().await;
     });
 }
+
+#[test]
+fn an_abandoned_lease_expires_although_reads_are_blocked_again_and_again() {
+    simulate(|| async {
+        let cluster = start(3).await;
+        let [leader, follower, _] = roles(&cluster).await;
+        grant(&leader.member, 1, 3).await.expect("a grant");
+        for _ in 0..5 {
+            lose_acknowledgements(&cluster);
+            follower.put("new", "value").await.expect("a put");
+            assert!(timeout(2 * WHILE, leader.member.read_barrier()).await.is_err());
+            cluster.network.clear_filter();
+            sleep(Duration::from_secs(1)).await;
+        }
+        assert_eq!(leader.member.keep_alive(LeaseId(1)).await, Ok(0));
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn a_leader_whose_reads_are_blocked_stays_confirmed_by_a_far_follower() {
+    simulate(|| async {
+        let mut cluster = start(3).await;
+        let [leader, lost, far] = roles(&cluster).await.map(|node| node.id);
+        block_reads(&mut cluster, lost, far).await;
+        cluster.network.slow_down(far, leader, Duration::from_millis(115));
+        for _ in 0..600 {
+            let member = cluster.node(leader).member.clone();
+            assert_eq!(member.status().leader, Some(leader));
+            spawn(async move { member.read_barrier().await });
+            pause().await;
+        }
+        cluster.network.clear_filter();
+        cluster.stop().await;
+    });
+}

@@ -231,7 +231,7 @@ impl Context {
         Ok(Box::pin(self.member.caught_up()).await?)
     }
 
-    /// Admits a read of the whole state that needs no quorum. At the leader it sees what followers have acknowledged, as in etcd.
+    /// Admits a read of the whole state that needs no quorum. At the leader it waits a while for what followers have acknowledged.
     pub(crate) async fn admit_state_read(&self) -> Result<(), CallError> {
         self.admit_read(true).await?;
         Box::pin(self.member.wait_for_early_commits()).await;
