@@ -11,8 +11,8 @@ use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
 
 use crate::harness::{
-    CLUSTER, Cluster, Gate, NOT_STRICT, Node, Plan, PlannedFault, add, body_of, eventually, remove,
-    simulate, sleep, spawn,
+    CLUSTER, Cluster, Gate, NOT_STRICT, Node, Plan, PlannedFault, add, body_of, eventually, pause,
+    remove, simulate, sleep, spawn,
 };
 
 /// Starts a member with the setting that forces it to form a cluster of its own.
@@ -246,5 +246,30 @@ fn a_removed_member_cannot_force_a_new_cluster() {
             assert!(matches!(started, Err(StartError::Removed)), "{:?}", started.err());
             cluster.stop().await;
         }
+    });
+}
+
+/// Only its log names the other members.
+#[test]
+fn a_member_that_was_forced_before_it_applied_anything_restarts_without_the_flag() {
+    simulate(|| async {
+        let mut cluster = Cluster::start(Plan::members(3)).await;
+        let survivor = cluster.other_than(cluster.leader().await).id;
+        eventually("its log", || cluster.node(survivor).member.status().last_index > Some(0)).await;
+        pause().await;
+        let disk = cluster.take(survivor).kill().await;
+        let node = Node::start(&forced(&cluster.plan), survivor, &cluster.network, disk).await;
+        let disk = node.expect("it goes on alone").kill().await;
+        let has_answered = watch_answers(&cluster, survivor);
+        cluster.restart(survivor, disk.clone()).await;
+        assert_eq!(cluster.node(survivor).member.reader().applied(), None);
+        // The others find it before it can elect itself.
+        let gate = Gate::before(&disk, |op| op.kind == OpKind::Sync);
+        sleep(Duration::from_millis(800)).await;
+        gate.open();
+        cluster.node(survivor).put("alone", "value").await.expect("one is enough");
+        assert_eq!(cluster.roles(survivor), [survivor.0.cast_signed()]);
+        assert!(!has_answered.load(Ordering::SeqCst), "it has answered a former peer");
+        cluster.stop().await;
     });
 }

@@ -97,17 +97,17 @@ pub(super) async fn pending_force_entry(
     log: &Log,
     startup: &mut StartupWorkers,
 ) -> Result<Option<Position>, StartError> {
-    if machine.reader().members().iter().all(|member| member.id == me) {
-        return Ok(None);
-    }
+    // The entries that name the others may not be applied either.
+    let mut had_others = machine.reader().members().iter().any(|member| member.id != me);
     let mut alone = None;
     let visit = |entry: Entry| {
         if let Some(membership) = entry.get_membership() {
             alone = membership.nodes().all(|(id, _)| *id == me.0).then(|| entry.position());
+            had_others |= alone.is_none();
         }
     };
     replay::scan(log, replay::next_index(machine), startup, visit).await?;
-    Ok(alone)
+    Ok(alone.filter(|_| had_others))
 }
 
 /// Waits until `last` is applied, the entry that makes this member the only one. Then lets the member take part in
