@@ -2,7 +2,7 @@
 //
 //	relay -delay 1ms FROM=TO...
 //
-// It prints "ready" when it listens on all addresses.
+// It prints "ready" when it listens on all addresses. It needs Linux.
 package main
 
 import (
@@ -11,8 +11,11 @@ import (
 	"fmt"
 	"log"
 	"net"
+	"os"
 	"strings"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // chunksMax limits the data in flight in one direction. At the limit the relay stops reading.
@@ -23,6 +26,35 @@ var delay = flag.Duration("delay", time.Millisecond, "delay in each direction")
 type chunk struct {
 	due  time.Time
 	data []byte
+}
+
+// timer is a timer of the kernel. Go's own round up to milliseconds, which doubles a delay of 1 ms when messages overlap.
+type timer struct {
+	descriptor int
+	file       *os.File
+}
+
+func newTimer() timer {
+	descriptor, err := unix.TimerfdCreate(unix.CLOCK_MONOTONIC, unix.TFD_NONBLOCK|unix.TFD_CLOEXEC)
+	if err != nil {
+		log.Fatal(err)
+	}
+	return timer{descriptor, os.NewFile(uintptr(descriptor), "timer")}
+}
+
+func (t timer) sleepUntil(due time.Time) {
+	left := time.Until(due)
+	if left <= 0 {
+		return
+	}
+	setting := unix.ItimerSpec{Value: unix.NsecToTimespec(left.Nanoseconds())}
+	if err := unix.TimerfdSettime(t.descriptor, 0, &setting, nil); err != nil {
+		log.Fatal(err)
+	}
+	var expirations [8]byte
+	if _, err := t.file.Read(expirations[:]); err != nil {
+		log.Fatal(err)
+	}
 }
 
 // carry copies one direction of a connection, and closes the destination at its end.
@@ -40,8 +72,10 @@ func carry(from, to net.Conn) {
 		}
 	}()
 	defer to.Close()
+	timer := newTimer()
+	defer timer.file.Close()
 	for next := range chunks {
-		time.Sleep(time.Until(next.due))
+		timer.sleepUntil(next.due)
 		if _, err := to.Write(next.data); err != nil {
 			from.Close()
 		}
