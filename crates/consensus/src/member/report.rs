@@ -76,11 +76,15 @@ impl<E: Environment> Member<E> {
         Report { raft: Some(self.raft_state(progress, &reachable)), ..self.report() }
     }
 
-    /// The members, to be asked for their reports. Before the first entry is applied they come from the settings.
+    /// The members, to be asked for their reports. Before the first entry is applied they come from the settings, and from the
+    /// peer list of a member that joins. That list has no roles, so it adds no voter.
     pub fn known_members(&self) -> Vec<machine::Member> {
         let settings = &self.inner.raft.settings;
         let mut members = self.reader().members().to_vec();
+        let addresses = &self.inner.raft.peers.addresses;
+        let mut listed = Vec::new();
         if members.is_empty() {
+            listed = addresses.known();
             members.extend(settings.initial_members.iter().map(|initial| machine::Member {
                 id: initial.id,
                 name: initial.name.clone(),
@@ -88,12 +92,16 @@ impl<E: Environment> Member<E> {
                 ..machine::Member::default()
             }));
         }
-        if !members.iter().any(|member| member.id == settings.id) {
-            members.push(machine::Member {
-                id: settings.id,
-                is_learner: true,
-                ..Default::default()
-            });
+        for id in listed.into_iter().chain([settings.id]) {
+            if !members.iter().any(|member| member.id == id) {
+                let peer_urls = addresses.of(id);
+                members.push(machine::Member {
+                    id,
+                    peer_urls,
+                    is_learner: true,
+                    ..Default::default()
+                });
+            }
         }
         members
     }

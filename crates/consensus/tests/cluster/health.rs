@@ -3,9 +3,13 @@
 use std::time::Duration;
 
 use kvorum_consensus::{MemberChangeError, ProposeError};
+use kvorum_disk::FaultyDisk;
+use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
 
-use crate::harness::{Cluster, NOT_STRICT, Plan, STRICT, add, eventually, remove, simulate, sleep};
+use crate::harness::{
+    Cluster, NOT_STRICT, Plan, STRICT, add, body_of, eventually, remove, simulate, sleep,
+};
 
 /// True if the health rules allow a new voter. The change then fails because such a member already exists, which is
 /// checked later.
@@ -137,6 +141,29 @@ fn without_rules_a_removed_voter_is_dropped_once_the_others_are_a_majority() {
         cluster.wait_for_end(gone).await;
         cluster.node(lost).put("key", "value").await.expect("two of two");
         cluster.agree().await;
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn a_member_that_joins_names_its_peers_to_the_doctor_before_it_has_an_entry() {
+    simulate(|| async {
+        let mut cluster = Cluster::announced(Plan::members(3)).await;
+        let leader = cluster.leader().await;
+        cluster.grow(leader, 4, false).await;
+        cluster.wait_for_vote(MemberId(4)).await;
+        let joining = MemberId(5);
+        let loss = cluster.network.set_filter(move |_, to, _, message| {
+            to != joining || !matches!(body_of(message), Body::AppendRequest(_))
+        });
+        cluster.change_when_healthy(leader, add(5, true)).await;
+        cluster.restart(joining, FaultyDisk::new()).await;
+        loss.happened().await;
+        sleep(Duration::from_secs(1)).await;
+        let member = &cluster.node(joining).member;
+        assert_eq!(member.reader().applied(), None);
+        let known: Vec<u64> = member.known_members().iter().map(|it| it.id.0).collect();
+        assert_eq!(known, [1, 2, 3, 4, 5]);
         cluster.stop().await;
     });
 }
