@@ -154,6 +154,7 @@ impl<E: Environment> Member<E> {
 
     async fn check_progress(&self) -> Progress {
         let before = self.indexes();
+        let term = self.status().term;
         // A new leader may truncate the log meanwhile.
         let target = |now: Indexes| before.last.min(now.last);
         let is_current = |now: Indexes| now.applied.min(now.durable) >= target(now);
@@ -181,6 +182,8 @@ impl<E: Environment> Member<E> {
         // The check has timed out: name the first stage that has not moved at all.
         let now = self.indexes();
         let is_stuck = |before: u64, after: u64| before == after && after < target(now);
+        // A new leader gives no read index before it has committed an entry.
+        let has_met_election = self.status().term != term;
         if is_stuck(before.committed, now.committed) {
             Progress::NotCommitting
         } else if before.applied == now.applied
@@ -189,7 +192,7 @@ impl<E: Environment> Member<E> {
             Progress::NotApplying
         } else if is_stuck(before.durable, now.durable) {
             Progress::NotSyncing
-        } else if !has_read_index && !has_passed_barrier {
+        } else if !has_read_index && !has_passed_barrier && !has_met_election {
             Progress::NoLeader
         } else {
             Progress::Slow
@@ -228,7 +231,8 @@ impl<E: Environment> Member<E> {
             wait: (!raft.is_admitted()).then(wait),
             split_from: split_from.map(|id| id.0).collect(),
             is_disk_full: health.is_disk_full(),
-            refuses_puts: writer.refuses_puts(),
+            // From a leader this means all puts. With a full log it still appends those of followers for a while.
+            refuses_puts: writer.refuses_puts() || (raft.log.is_full() && !status.is_leader),
         }
     }
 }

@@ -385,3 +385,20 @@ fn a_checkpoint_that_meets_a_quota_is_written_later() {
         cluster.stop().await;
     });
 }
+
+#[test]
+fn a_follower_whose_log_is_full_tells_the_doctor_that_it_refuses_puts() {
+    simulate(|| async {
+        let cluster = Cluster::start(plan(3)).await;
+        let leader = cluster.node(cluster.leader().await);
+        let full = cluster.other_than(leader.id);
+        fill(&full.disk);
+        while !full.member.log_stats().is_full {
+            leader.put("key", &"x".repeat(1024)).await.expect("a put");
+        }
+        assert!(matches!(full.put("key", "value").await, Err(ProposeError::NoSpace)));
+        assert!(full.member.checked_report().await.raft.expect("a state").refuses_puts);
+        full.disk.set_capacity(None);
+        cluster.stop().await;
+    });
+}

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use kvorum_consensus::{MemberChangeError, ProposeError};
 use kvorum_disk::FaultyDisk;
+use kvorum_proto::peer::Progress;
 use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
 
@@ -164,6 +165,24 @@ fn a_member_that_joins_names_its_peers_to_the_doctor_before_it_has_an_entry() {
         assert_eq!(member.reader().applied(), None);
         let known: Vec<u64> = member.known_members().iter().map(|it| it.id.0).collect();
         assert_eq!(known, [1, 2, 3, 4, 5]);
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn a_check_that_gets_no_read_index_during_an_election_reports_no_cut() {
+    simulate(|| async {
+        let cluster = Cluster::announced(Plan::members(3)).await;
+        cluster.agree().await;
+        let old = cluster.leader().await;
+        let follower = cluster.other_than(old);
+        let new = cluster.third(old, follower.id);
+        cluster
+            .network
+            .set_filter(|_, _, _, message| !matches!(body_of(message), Body::ReadIndexReply(_)));
+        let (report, ()) =
+            futures_util::join!(follower.member.checked_report(), cluster.wait_for_vote(new));
+        assert_eq!(report.raft.expect("a state").progress(), Progress::Slow);
         cluster.stop().await;
     });
 }

@@ -11,7 +11,7 @@ use crate::doctor::words::shell_word;
 /// A member that a step acts on.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Target {
-    /// Its id.
+    /// Its id; 0 if it has none yet.
     pub id: u64,
     /// Its name.
     pub name: String,

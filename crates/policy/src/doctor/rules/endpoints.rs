@@ -68,12 +68,17 @@ fn removed(endpoint: &str, id: u64, findings: &mut Findings) {
 fn waiting(facts: &Facts, name: &str, reason: &str, findings: &mut Findings) {
     let is_listed = |it: &Member| it.name() == name && matches!(it.state, State::Waiting(_));
     if !facts.members.iter().any(is_listed) {
+        let mut remedy = vec![manual(AWAIT_START)];
+        if facts.commits() {
+            // It may not reach the leader, which has yet to give it an id.
+            remedy.push(Step::Connect(vec![Target { id: 0, name: name.to_owned() }]));
+        }
         findings.0.push(Finding {
             severity: critical_if(!facts.commits()),
             kind: "member-waiting",
             member: Some(name.to_owned()),
             evidence: reason.to_owned(),
-            remedy: vec![manual(AWAIT_START)],
+            remedy,
         });
     }
 }

@@ -97,6 +97,14 @@ fn endpoints_without_a_serving_member_are_named() {
     assert_eq!(beside(healthy(3), foreign), "Succeed: Critical endpoint-foreign;");
 }
 
+#[test]
+fn a_newcomer_that_waits_beside_a_working_cluster_is_advised_to_check_its_network() {
+    let reply = Reply::Waiting { name: "new".to_owned(), reason: "it waits to join".to_owned() };
+    let newcomer = Answer { endpoint: "new:2379".to_owned(), reply };
+    let remedies = remedies(&diagnose(&[newcomer, answer(&healthy(3))]));
+    assert!(remedies.contains("check the network and the peer port of new"), "{remedies}");
+}
+
 fn remedies(diagnosis: &Diagnosis) -> String {
     diagnosis.to_proto().findings.into_iter().map(|it| it.remedy + ";").collect()
 }
