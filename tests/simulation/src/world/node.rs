@@ -319,7 +319,9 @@ impl World {
 
     /// Reads a member's disk, or changes something that a healthy member has to tolerate.
     pub fn on_disk<T>(&self, id: MachineId, look: impl FnOnce(&FaultyDisk) -> T) -> Option<T> {
-        self.state().nodes.get(&id).map(|node| look(&node.disk))
+        let state = self.state();
+        // A fault may end while the volume has no pod.
+        state.nodes.get(&id).or(state.statefulset.volumes.get(&id)).map(|node| look(&node.disk))
     }
 
     /// Halts or resumes a machine.

@@ -50,7 +50,7 @@ pub(super) struct StatefulSet {
     generation: u64,
     terminating: BTreeSet<MachineId>,
     /// The volumes without a pod.
-    volumes: BTreeMap<MachineId, Node>,
+    pub(super) volumes: BTreeMap<MachineId, Node>,
     /// The end of the API server's last outage.
     api_down_until: u64,
     /// True once a pod has gone that had no chance to leave the cluster.
