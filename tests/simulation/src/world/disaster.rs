@@ -7,8 +7,8 @@ use std::time::Duration;
 use kvorum_consensus::Reconfiguration;
 use kvorum_types::MemberId;
 
+use super::World;
 use super::answered::AnsweredVoters;
-use super::{SimMember, World};
 use crate::machine_id::MachineId;
 use crate::workload::connection::ClientWorld;
 
@@ -60,21 +60,6 @@ impl World {
     fn knows_voter(&self, id: MachineId, voter: MemberId) -> bool {
         let known = self.member_id(id).and_then(|it| self.state().logs.voters.get(&it).cloned());
         known.is_some_and(|configs| configs.iter().all(|voters| voters.contains(&voter)))
-    }
-
-    /// Switches off members that a force has removed, if every peer that they know has lost its machine since. Nobody is left to
-    /// tell them, and silence must not stop a member. With autopilot they find the cluster by its addresses.
-    pub(super) fn switch_off_stranded(&self, leader: &SimMember) {
-        for id in self.machines().into_iter().filter(|_| !self.has_autopilot()) {
-            let Some(member) = self.member(id) else { continue };
-            let own_id = member.status().id;
-            let mut peers = member.known_members().into_iter().filter(|peer| peer.id != own_id);
-            if leader.reader().was_removed_by_force(own_id)
-                && peers.all(|peer| self.machine_of(peer.id).is_none())
-            {
-                self.destroy_machine(id);
-            }
-        }
     }
 
     /// Starts a stopped member with `--force-new-cluster`.

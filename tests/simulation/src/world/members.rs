@@ -338,7 +338,6 @@ impl World {
         if !matches!(has_passed.await, Ok(true)) {
             return false;
         }
-        self.switch_off_stranded(&leader);
         let roster = leader.reader().members();
         let machines = self.machines();
         if let Some(gone) = roster.iter().find(|member| self.machine_of(member.id).is_none()) {
