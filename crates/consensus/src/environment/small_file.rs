@@ -21,6 +21,15 @@ impl SmallFile {
     pub(crate) fn write(&self, bytes: &[u8]) -> io::Result<()> {
         write_atomically(&*self.disk, &self.path, &[bytes])
     }
+
+    /// Deletes the file, if it exists. Durable on return.
+    pub(crate) fn remove(&self) -> io::Result<()> {
+        if !self.disk.exists(&self.path)? {
+            return Ok(());
+        }
+        self.disk.remove(&self.path)?;
+        self.path.parent().map_or(Ok(()), |dir| self.disk.sync_dir(dir))
+    }
 }
 
 /// The first `bytes_max` bytes of a file. None if it is missing.

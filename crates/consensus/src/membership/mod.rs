@@ -6,6 +6,7 @@ mod change;
 mod configure;
 mod discovery;
 mod following;
+pub(crate) mod forced_peers;
 pub(crate) mod reconfigure;
 pub(crate) mod removal;
 

@@ -21,6 +21,7 @@ use kvorum_policy::membership::exclusion::{self, Facts, Force, Verdict};
 use kvorum_types::MemberId;
 
 use super::Configure;
+use super::forced_peers::ForcedPeers;
 use crate::environment::{Environment, FatalError, Settings, SmallFile, StartError};
 use crate::health::Health;
 use crate::peers::messages::membership;
@@ -41,6 +42,7 @@ pub(crate) struct Removal<E: Environment> {
     pub(crate) configure: Arc<Configure>,
     pub(crate) transfers: Transfers,
     pub(crate) marker: SmallFile,
+    pub(crate) forced_peers: ForcedPeers,
 }
 
 /// Refuses to start if the state says that this member was removed and that its vote counts for no majority any more.
@@ -57,7 +59,7 @@ pub(crate) fn check_state(machine: &Machine, me: MemberId) -> Result<(), StartEr
 
 impl<E: Environment> Removal<E> {
     /// Runs until the member stops.
-    pub(crate) async fn run(self) {
+    pub(crate) async fn run(mut self) {
         let mut forced = None;
         loop {
             let refused = Box::pin(self.peers.refusals.wake.notified());
@@ -84,6 +86,8 @@ impl<E: Environment> Removal<E> {
             if by.is_some() || self.can_stop().await {
                 return self.stop_for_removal(by).await;
             }
+            self.forced_peers.update(&self.raft, &self.transfers).await;
+            self.forced_peers.ask(&self.raft).await;
         }
     }
 

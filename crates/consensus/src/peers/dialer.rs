@@ -25,6 +25,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use kvorum_machine::cluster_version::CLUSTER_VERSION_MAX;
 use kvorum_policy::membership::tls_switch::{TlsMode, callable};
 use kvorum_proto::peer;
 use kvorum_proto::peer::greeting::Refusal;
@@ -149,6 +150,26 @@ impl<T: Transport> Dialer<T> {
             Ok(Ok(reply)) => reply.is_some_and(|reply| reply.run_id != self.greeter.run_id),
             Ok(Err(error)) => OtherRun::is_in(&error),
             Err(_) => false,
+        }
+    }
+
+    /// Probes a member of a forced cluster, and records only a refusal because of that force. It is no peer of this member.
+    pub(crate) async fn ask_forced_peer<R: Runtime>(&self, id: MemberId, urls: &[String]) {
+        if self.is_quiet.load(Ordering::Acquire) {
+            return;
+        }
+        let asking = async {
+            let urls = callable(self.tls_mode(), urls.to_vec());
+            let (mut tx, mut rx) = self.transport.connect(id, &urls, Channel::Control).await?;
+            let probe = peer::ProbeRequest { level: CLUSTER_VERSION_MAX, ..Default::default() };
+            let probe = codec::encode(0, Body::ProbeRequest(probe));
+            tx.send(&[self.greeter.encode(None), probe]).await?;
+            greeting::of(&rx.receive().await?.unwrap_or_default())
+        };
+        if let Ok(Ok(Some(reply))) = R::timeout(self.timeout, Box::pin(asking)).await
+            && reply.refusal() == Refusal::RemovedByForce
+        {
+            drop(self.greeter.judge(id, reply, OpenedBy::ThisMember));
         }
     }
 

@@ -81,10 +81,12 @@ impl Greeter {
     }
 
     pub(super) fn encode(&self, refusal: Option<WireRefusal>) -> Bytes {
+        let forced = self.history.as_ref().filter(|_| refusal == Some(WireRefusal::RemovedByForce));
         let greeting = peer::Greeting {
             run_id: self.run_id,
             history: Some(self.history().to_wire()),
             refusal: refusal.unwrap_or_default().into(),
+            members: forced.map(|history| history.members()).unwrap_or_default(),
         };
         peer::Envelope { greeting: Some(greeting) }.encode_to_vec().into()
     }
@@ -112,6 +114,10 @@ impl Greeter {
             }
             self.log_split(peer);
             return Err(WireRefusal::Split);
+        }
+        if is_listed && refusal == WireRefusal::RemovedByForce {
+            let members = greeting.members.into_iter().map(|it| (MemberId(it.id), it.peer_urls));
+            *self.refusals.forced_peers.lock() = Some(members.collect());
         }
         match refusal {
             WireRefusal::Unspecified if is_listed => self.refusals.clear(peer),

@@ -101,6 +101,17 @@ impl OwnHistory {
         OwnHistory { reader, log, logged: Mutex::new(logged), version: AtomicU64::new(0) }
     }
 
+    /// The members at the applied entry, without their names.
+    pub(super) fn members(&self) -> Vec<peer::Node> {
+        let members = self.reader.members();
+        let nodes = members.iter().map(|member| peer::Node {
+            id: member.id.0,
+            peer_urls: member.peer_urls.clone(),
+            name: String::new(),
+        });
+        nodes.collect()
+    }
+
     /// Records the first entry of a leader, once the log has it.
     pub(crate) fn appended(&self, leadership: Leadership) {
         let mut logged = self.logged.lock();

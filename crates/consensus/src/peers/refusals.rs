@@ -7,6 +7,8 @@ use kvorum_types::MemberId;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use super::list_file::PeerList;
+
 /// The reason why a connection to a peer's listed address has ended with its greeting.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Refusal {
@@ -26,6 +28,8 @@ pub(crate) struct Refusals {
     last: Mutex<BTreeMap<MemberId, (Refusal, Duration)>>,
     /// A peer of the same history that has committed this member's removal.
     pub(crate) removed_by: Mutex<Option<MemberId>>,
+    /// The members of a forced cluster, as its last refusal names them.
+    pub(crate) forced_peers: Mutex<Option<PeerList>>,
     pub(crate) wake: Notify,
 }
 

@@ -10,6 +10,7 @@ use kvorum_disk::{FaultyDisk, OpKind};
 use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
 
+use crate::harness::files::MEMBER;
 use crate::harness::{
     CLUSTER, Cluster, Gate, NOT_STRICT, Node, Plan, PlannedFault, add, body_of, eventually, pause,
     remove, simulate, sleep, spawn,
@@ -200,6 +201,60 @@ fn a_member_looks_for_its_quorum_before_it_yields_to_a_forced_one() {
         let stays = || cluster.node(early).member.doubt().is_some_and(|it| it.contains("forced"));
         eventually("it notices, and stays", stays).await;
         cluster.all_serve().await;
+        cluster.stop().await;
+    });
+}
+
+const FORCED: MemberId = MemberId(1);
+const REFUSED: MemberId = MemberId(2);
+const THIRD: MemberId = MemberId(3);
+const ADDED: MemberId = MemberId(4);
+
+/// Forces a member and adds another. An old member is refused, and loses power while it looks for its quorum. Returns its
+/// disk, and that of the third.
+async fn interrupt_search() -> (Cluster, FaultyDisk, FaultyDisk) {
+    let mut cluster = Cluster::announced(Plan::members(3)).await;
+    cluster.agree().await;
+    let third = cluster.take(THIRD).kill().await;
+    let refused = cluster.take(REFUSED).kill().await;
+    let disk = cluster.take(FORCED).kill().await;
+    force(&mut cluster, FORCED, disk).await;
+    cluster.node(FORCED).put("alone", "value").await.expect("one is enough");
+    cluster.grow(FORCED, ADDED.0, false).await;
+    cluster.wait_for_vote(ADDED).await;
+    cluster.restart(REFUSED, refused).await;
+    // Under two of the five election timeouts for which it looks.
+    sleep(Duration::from_millis(700)).await;
+    let refused = cluster.take(REFUSED).lose_power(1).await;
+    (cluster, refused, third)
+}
+
+/// Its log names no other member of the new cluster, and none of them calls it.
+#[test]
+fn a_member_yields_to_a_force_also_after_the_forced_member_has_left() {
+    simulate(|| async {
+        let (mut cluster, refused, _) = interrupt_search().await;
+        cluster.change_when_healthy(ADDED, remove(FORCED)).await;
+        cluster.wait_for_end(FORCED).await;
+        cluster.restart(REFUSED, refused).await;
+        cluster.wait_for_end(REFUSED).await;
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn a_member_does_not_yield_to_a_forced_cluster_that_has_stopped() {
+    simulate(|| async {
+        let (mut cluster, refused, third) = interrupt_search().await;
+        cluster.take(FORCED).stop().await;
+        cluster.take(ADDED).stop().await;
+        let has_list = || refused.contents(&Path::new(MEMBER).join("forced-peers")).is_ok();
+        cluster.restart(REFUSED, refused.clone()).await;
+        sleep(Duration::from_secs(10)).await;
+        assert!(has_list());
+        cluster.restart(THIRD, third).await;
+        cluster.all_serve().await;
+        eventually("it forgets the forced cluster", || !has_list()).await;
         cluster.stop().await;
     });
 }

@@ -575,6 +575,9 @@ pub struct Greeting {
     /// The reason why the callee ends the connection. No Message follows then.
     #[prost(enumeration = "greeting::Refusal", tag = "3")]
     pub refusal: i32,
+    /// With REMOVED_BY_FORCE, the ids and peer URLs of the sender's cluster.
+    #[prost(message, repeated, tag = "4")]
+    pub members: ::prost::alloc::vec::Vec<Node>,
 }
 /// Nested message and enum types in `Greeting`.
 pub mod greeting {

@@ -7,6 +7,7 @@ use super::leader_publisher::LeaderPublisher;
 use crate::environment::{Environment, SmallFile, Stop, Watchdog};
 use crate::leases::LeaseRequests;
 use crate::member::components::Components;
+use crate::membership::forced_peers::ForcedPeers;
 use crate::membership::removal::Removal;
 use crate::raft::RaftMember;
 use crate::reads::Reads;
@@ -17,7 +18,11 @@ use crate::writes::Proposals;
 const SWEEP_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Starts every task on the runtime this is called on. They end when the member stops.
-pub(crate) fn spawn_all<E: Environment>(components: &Arc<Components<E>>, marker: SmallFile) {
+pub(crate) fn spawn_all<E: Environment>(
+    components: &Arc<Components<E>>,
+    marker: SmallFile,
+    forced_peers: ForcedPeers,
+) {
     let Components { raft, health, reads, proposals, repairs, .. } = &**components;
     let Components { writer, read_index, leases, elections, changes, pilot, .. } = &**components;
     let transfers = &components.snapshots.transfers;
@@ -51,6 +56,7 @@ pub(crate) fn spawn_all<E: Environment>(components: &Arc<Components<E>>, marker:
         configure: changes.configure.clone(),
         transfers: transfers.clone(),
         marker,
+        forced_peers,
     };
     raft.spawn(removal.run());
     raft.spawn(elections.clone().run_failovers());

@@ -11,7 +11,7 @@ use kvorum_machine::{Layout, old_layout};
 
 use crate::membership::admission::old_copy;
 use crate::membership::autopilot::known_urls;
-use crate::membership::removal;
+use crate::membership::{forced_peers, removal};
 use crate::snapshots::replace;
 
 /// The directory of the log in a member's directory, without `--wal-dir`.
@@ -40,6 +40,7 @@ const SMALL_FILES: &[&str] = &[
     "starts",
     JOINED,
     removal::MARKER,
+    forced_peers::FILE,
     BallastDisk::FILE,
     replace::LAST_MEMBERS,
     old_copy::FILE,

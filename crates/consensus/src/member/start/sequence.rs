@@ -34,6 +34,7 @@ use crate::member::directory::open::{self, Directory};
 use crate::membership::admission::StartCheck;
 use crate::membership::admission::old_copy::{self, OutdatedFile};
 use crate::membership::autopilot::known_urls::KnownUrls;
+use crate::membership::forced_peers::{self, ForcedPeers};
 use crate::membership::removal;
 use crate::raft::RaftMember;
 use crate::snapshots::Retention;
@@ -64,6 +65,7 @@ pub(crate) async fn start<E: Environment>(
     };
     let outdated = OutdatedFile::load(setup.file(old_copy::FILE), forced.is_some());
     let outdated = outdated.map_err(disk_error)?;
+    let forced_peers = ForcedPeers::load(setup.file(forced_peers::FILE)).map_err(disk_error)?;
     let is_forced = forced.is_some() || settings.force_new_cluster;
     let known_urls = KnownUrls::load(setup.disk.clone(), &setup.data_dir, is_forced);
 
@@ -91,7 +93,7 @@ pub(crate) async fn start<E: Environment>(
     let raft = build_raft::<E>(&setup, &parts, peer_list, &machine, &mut startup).await?;
     let components = Arc::new(assemble(&setup, parts, Arc::new(raft)));
     let workers = build_workers(&components, startup, machine, maintainer);
-    run(&components, is_unused, forced, outdated, setup.file(removal::MARKER));
+    run(&components, is_unused, forced, outdated, setup.file(removal::MARKER), forced_peers);
     Ok((components, workers))
 }
 
@@ -102,6 +104,7 @@ fn run<E: Environment>(
     forced: Option<Position>,
     outdated: OutdatedFile,
     marker: SmallFile,
+    forced_peers: ForcedPeers,
 ) {
     let Components { raft, health, snapshots, budget, .. } = &**components;
     // A member without others has nobody to ask. A forced one elects itself, but answers no peer yet.
@@ -117,7 +120,7 @@ fn run<E: Environment>(
     // No election before the start check has passed: a wiped or outdated disk may have forgotten a vote.
     raft.openraft.runtime_config().elect(!is_checked);
     raft.openraft.run();
-    tasks::spawn_all(components, marker);
+    tasks::spawn_all(components, marker, forced_peers);
     if is_unused {
         raft.spawn(check.admit_first_start());
     } else if is_checked {

@@ -269,11 +269,7 @@ impl<E: Environment> StartCheck<E> {
 fn save(file: &SmallFile, missing: Option<Missing>) -> io::Result<()> {
     match missing {
         Some(missing) => file.write(missing.encode().as_bytes()),
-        None if file.disk.exists(&file.path)? => {
-            file.disk.remove(&file.path)?;
-            file.path.parent().map_or(Ok(()), |dir| file.disk.sync_dir(dir))
-        }
-        None => Ok(()),
+        None => file.remove(),
     }
 }
 
