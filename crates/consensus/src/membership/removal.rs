@@ -13,16 +13,19 @@
 //! also writes a marker file into its data directory: its log may end before the removal, and then nothing else would
 //! keep it from starting again.
 
+use std::io;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kvorum_disk::Disk;
 use kvorum_machine::Machine;
 use kvorum_policy::membership::exclusion::{self, Facts, Force, Verdict};
 use kvorum_types::MemberId;
 
 use super::Configure;
 use super::forced_peers::ForcedPeers;
-use crate::environment::{Environment, FatalError, Settings, SmallFile, StartError};
+use crate::environment::{Environment, FatalError, Settings, SmallFile, StartError, small_file};
 use crate::health::Health;
 use crate::peers::messages::membership;
 use crate::peers::{Peers, Refusal};
@@ -31,6 +34,8 @@ use crate::storage::Transfers;
 
 /// The name of the marker file in the member's directory.
 pub(crate) const MARKER: &str = "removed";
+/// The end of the marker file's line if the member has yielded to a force.
+const BY_FORCE: &str = " by force";
 /// The interval for checking whether all requests for changes of members are answered.
 const ANSWER_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -57,6 +62,12 @@ pub(crate) fn check_state(machine: &Machine, me: MemberId) -> Result<(), StartEr
     }
 }
 
+/// True if the member in `member_dir` has yielded to a force. Its data may be the last copy of a write then.
+pub(crate) fn has_yielded(disk: &dyn Disk, member_dir: &Path) -> io::Result<bool> {
+    let text = small_file::read_text(disk, &member_dir.join(MARKER))?;
+    Ok(text.is_some_and(|text| text.trim_end().ends_with(BY_FORCE)))
+}
+
 impl<E: Environment> Removal<E> {
     /// Runs until the member stops.
     pub(crate) async fn run(mut self) {
@@ -65,7 +76,7 @@ impl<E: Environment> Removal<E> {
             let refused = Box::pin(self.peers.refusals.wake.notified());
             drop(E::timeout(self.raft.interval(self.raft.election_timeout() / 2), refused).await);
             // A removal by this member's own cluster is final. Refusals after a split or a forced cluster go to the policy.
-            let mut by = *self.peers.refusals.removed_by.lock();
+            let by = *self.peers.refusals.removed_by.lock();
             match exclusion::decide(&self.gather(&mut forced)) {
                 Verdict::StopAsSplit(peer) => {
                     let evidence = format_args!(
@@ -79,12 +90,12 @@ impl<E: Environment> Removal<E> {
                         "a forced member has removed this one, which has no quorum: it may have acknowledged writes that \
                          the forced one lacks; keep a copy of this data directory"
                     );
-                    by = Some(peer);
+                    return self.stop_for_removal(Some(peer), BY_FORCE).await;
                 }
                 verdict => self.report(verdict),
             }
             if by.is_some() || self.can_stop().await {
-                return self.stop_for_removal(by).await;
+                return self.stop_for_removal(by, "").await;
             }
             self.forced_peers.update(&self.raft, &self.transfers).await;
             self.forced_peers.ask(&self.raft).await;
@@ -153,7 +164,8 @@ impl<E: Environment> Removal<E> {
         replies.iter().any(|(_, reply)| reply.removed)
     }
 
-    async fn stop_for_removal(&self, by: Option<MemberId>) {
+    /// `suffix` ends the line in the marker file.
+    async fn stop_for_removal(&self, by: Option<MemberId>, suffix: &str) {
         let refused_by = by.map(tracing::field::display);
         tracing::info!(refused_by, "this member has been removed from the cluster: stopping");
         // Released before the wait: a request that removed this member is answered only after this.
@@ -169,7 +181,7 @@ impl<E: Environment> Removal<E> {
         // The log may end before the removal, so only this file keeps the member from starting again.
         let marker = self.marker.clone();
         let Settings { id, cluster, .. } = self.raft.settings;
-        let text = format!("member {id} was removed from cluster {cluster}\n");
+        let text = format!("member {id} was removed from cluster {cluster}{suffix}\n");
         let marking = self.transfers.run(move || marker.write(text.as_bytes()));
         match E::timeout(self.raft.election_timeout(), Box::pin(marking)).await {
             Ok(Ok(Ok(()))) => {}

@@ -237,7 +237,9 @@ fn a_member_yields_to_a_force_also_after_the_forced_member_has_left() {
         cluster.change_when_healthy(ADDED, remove(FORCED)).await;
         cluster.wait_for_end(FORCED).await;
         cluster.restart(REFUSED, refused).await;
-        cluster.wait_for_end(REFUSED).await;
+        let disk = cluster.wait_for_end(REFUSED).await;
+        let marker = disk.contents(&Path::new(MEMBER).join("removed")).expect("the marker file");
+        assert!(marker.ends_with(b" by force\n"));
         cluster.stop().await;
     });
 }

@@ -112,6 +112,21 @@ async fn data_that_yields_to_a_force_is_kept_for_good() {
     assert!(cluster.data_dir(2).join(preserved).join("wal/identity").exists());
 }
 
+/// The operator has given the forced cluster up, so the one that the member joins knows of no force.
+#[tokio::test(flavor = "multi_thread")]
+async fn data_that_yields_to_a_force_is_kept_also_if_the_force_is_undone() {
+    let mut cluster = Cluster::of(3).as_processes().autopilot().start().await;
+    put(&cluster, 0, "first").await;
+    assert_eq!(get(&cluster, 2).await.as_deref(), Some("first"));
+    cluster.kill(2);
+    let marker = "member 3 was removed from cluster 1 by force\n";
+    fs::write(cluster.data_dir(2).join("member/removed"), marker).unwrap();
+    cluster.launch(2).await;
+    wait_for_readyz(&cluster, 2).await;
+    let preserved = format!("member.before-{:x}", cluster.id(2).await);
+    assert!(cluster.data_dir(2).join(preserved).join("wal/identity").exists());
+}
+
 /// Two members were found out by the third, which was then put back too. So no disk has the entry that they lack.
 #[tokio::test(flavor = "multi_thread")]
 async fn members_that_are_put_back_one_after_the_other_form_their_cluster_again() {

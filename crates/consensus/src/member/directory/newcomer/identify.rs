@@ -17,6 +17,7 @@ use crate::member::directory::set_aside::OldData;
 use crate::member::directory::{Identity, wal_location};
 use crate::membership::autopilot::known_urls::KnownUrls;
 use crate::membership::autopilot::orchestrator::ask_repeatedly;
+use crate::membership::removal;
 
 /// The number of election timeouts after which a failed restore, or a bootstrap that was held back, is tried again.
 const RETRY_ELECTIONS: u32 = 10;
@@ -96,7 +97,9 @@ pub async fn identify_by_autopilot<R: Runtime>(
 }
 
 fn set_aside(old_data: &OldData<'_>, unusable: &Unusable, joined: &Joined) -> io::Result<()> {
-    let kept = match joined.was_removed_by_force && unusable.has_data {
+    let is_forced =
+        joined.was_removed_by_force || removal::has_yielded(old_data.disk, old_data.member_dir)?;
+    let kept = match is_forced && unusable.has_data {
         true => old_data.preserve(MemberId(joined.member_id))?,
         false => old_data.discard(unusable.has_data)?,
     };
