@@ -37,7 +37,9 @@ impl ForcedPeers {
     ) {
         let named = raft.peers.refusals.forced_peers.lock().take();
         let mut list = named.unwrap_or_else(|| self.list.clone());
-        list.retain(|id, _| raft.leader().is_none() && !raft.has_member(*id));
+        // The autopilot asks at the addresses that it knows, and could join at no other.
+        let is_needed = raft.leader().is_none() && raft.settings.autopilot.is_none();
+        list.retain(|id, _| is_needed && !raft.has_member(*id));
         if list == self.list {
             return;
         }
@@ -53,11 +55,15 @@ impl ForcedPeers {
         }
     }
 
-    /// Asks each whether it refuses this member. A refusal counts like that of the forced member.
+    /// Asks each whether it refuses this member. That counts only once the forced member has left their cluster. Until
+    /// then, an operator ends the force by stopping that one.
     pub(super) async fn ask<E: Environment>(&self, raft: &RaftMember<E>) {
         let dialer = &raft.peers.dialer;
+        let is_peer = |id| raft.has_member(id);
         join_all(
-            self.list.iter().map(|(id, urls)| dialer.ask_forced_peer::<E::Runtime>(*id, urls)),
+            self.list
+                .iter()
+                .map(|(id, urls)| dialer.ask_forced_peer::<E::Runtime>(*id, urls, is_peer)),
         )
         .await;
     }

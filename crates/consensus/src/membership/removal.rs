@@ -25,7 +25,9 @@ use kvorum_types::MemberId;
 
 use super::Configure;
 use super::forced_peers::ForcedPeers;
-use crate::environment::{Environment, FatalError, Settings, SmallFile, StartError, small_file};
+use crate::environment::{
+    Environment, FatalError, Settings, SmallFile, StartError, disk_error, small_file,
+};
 use crate::health::Health;
 use crate::peers::messages::membership;
 use crate::peers::{Peers, Refusal};
@@ -50,6 +52,14 @@ pub(crate) struct Removal<E: Environment> {
     pub(crate) forced_peers: ForcedPeers,
 }
 
+/// The times of a forced cluster's refusals in this run.
+#[derive(Default)]
+struct ForceTimes {
+    first: Option<Duration>,
+    /// The beginning of the refusals that have had no break.
+    current: Option<Duration>,
+}
+
 /// Refuses to start if the state says that this member was removed and that its vote counts for no majority any more.
 pub(crate) fn check_state(machine: &Machine, me: MemberId) -> Result<(), StartError> {
     if !machine.reader().removed().contains(&me) {
@@ -62,6 +72,20 @@ pub(crate) fn check_state(machine: &Machine, me: MemberId) -> Result<(), StartEr
     }
 }
 
+/// Refuses to start if the member has written its marker file.
+pub(crate) fn check_marker(disk: &dyn Disk, member_dir: &Path) -> Result<(), StartError> {
+    if !disk.exists(&member_dir.join(MARKER)).map_err(disk_error)? {
+        return Ok(());
+    }
+    if has_yielded(disk, member_dir).unwrap_or(false) {
+        tracing::warn!(
+            "a forced member has removed this one: keep a copy of this data directory; to use it again, stop the forced \
+             cluster, and delete the files member/removed and member/unusable"
+        );
+    }
+    Err(StartError::Removed)
+}
+
 /// True if the member in `member_dir` has yielded to a force. Its data may be the last copy of a write then.
 pub(crate) fn has_yielded(disk: &dyn Disk, member_dir: &Path) -> io::Result<bool> {
     let text = small_file::read_text(disk, &member_dir.join(MARKER))?;
@@ -71,7 +95,7 @@ pub(crate) fn has_yielded(disk: &dyn Disk, member_dir: &Path) -> io::Result<bool
 impl<E: Environment> Removal<E> {
     /// Runs until the member stops.
     pub(crate) async fn run(mut self) {
-        let mut forced = None;
+        let mut forced = ForceTimes::default();
         loop {
             let refused = Box::pin(self.peers.refusals.wake.notified());
             drop(E::timeout(self.raft.interval(self.raft.election_timeout() / 2), refused).await);
@@ -102,18 +126,19 @@ impl<E: Environment> Removal<E> {
         }
     }
 
-    /// Gathers the facts about peers that refuse this member. `forced` keeps the first forced peer, and the time of its refusal.
-    fn gather(&self, forced: &mut Option<(MemberId, Duration)>) -> Facts {
+    /// Gathers the facts about peers that refuse this member.
+    fn gather(&self, forced: &mut ForceTimes) -> Facts {
         let refusals = &self.peers.refusals;
         let now = self.raft.now();
         let refusing = refusals.peers(Refusal::RemovedByForce, now);
-        let force = refusing.first().map(|peer| {
-            let (by, since) = *forced.get_or_insert((*peer, now));
+        forced.current.take_if(|_| refusing.is_empty());
+        let force = refusing.first().copied().map(|by| {
+            let since = *forced.first.get_or_insert(now);
             let has_answered = |id: &MemberId| {
                 self.raft.is_me(*id) || self.health.peer_health.heard_at(*id) > Some(since)
             };
             let answered = self.raft.voters().into_iter().filter(has_answered).collect();
-            Force { by, age: now - since, answered }
+            Force { by, age: now - *forced.current.get_or_insert(now), answered }
         });
         Facts {
             voters: self.raft.voters(),

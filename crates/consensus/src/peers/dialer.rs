@@ -153,8 +153,14 @@ impl<T: Transport> Dialer<T> {
         }
     }
 
-    /// Probes a member of a forced cluster, and records only a refusal because of that force. It is no peer of this member.
-    pub(crate) async fn ask_forced_peer<R: Runtime>(&self, id: MemberId, urls: &[String]) {
+    /// Probes a member of a forced cluster, which is no peer of this member. Records only a refusal because of that force,
+    /// and only if `is_peer` holds for no member of that cluster.
+    pub(crate) async fn ask_forced_peer<R: Runtime>(
+        &self,
+        id: MemberId,
+        urls: &[String],
+        is_peer: impl Fn(MemberId) -> bool,
+    ) {
         if self.is_quiet.load(Ordering::Acquire) {
             return;
         }
@@ -168,6 +174,7 @@ impl<T: Transport> Dialer<T> {
         };
         if let Ok(Ok(Some(reply))) = R::timeout(self.timeout, Box::pin(asking)).await
             && reply.refusal() == Refusal::RemovedByForce
+            && !reply.members.iter().any(|member| is_peer(MemberId(member.id)))
         {
             drop(self.greeter.judge(id, reply, OpenedBy::ThisMember));
         }

@@ -13,7 +13,7 @@ use kvorum_types::MemberId;
 use crate::harness::files::MEMBER;
 use crate::harness::{
     CLUSTER, Cluster, Gate, NOT_STRICT, Node, Plan, PlannedFault, add, body_of, eventually, pause,
-    remove, simulate, sleep, spawn,
+    remove, simulate, sleep, spawn, timeout,
 };
 
 /// Starts a member with the setting that forces it to form a cluster of its own.
@@ -210,14 +210,21 @@ const REFUSED: MemberId = MemberId(2);
 const THIRD: MemberId = MemberId(3);
 const ADDED: MemberId = MemberId(4);
 
-/// Forces a member and adds another. An old member is refused, and loses power while it looks for its quorum. Returns its
-/// disk, and that of the third.
-async fn interrupt_search() -> (Cluster, FaultyDisk, FaultyDisk) {
+/// The disks of the old cluster.
+struct OldDisks {
+    before_force: FaultyDisk,
+    refused: FaultyDisk,
+    third: FaultyDisk,
+}
+
+/// Forces a member and adds another. An old member is refused, and loses power while it looks for its quorum.
+async fn interrupt_search() -> (Cluster, OldDisks) {
     let mut cluster = Cluster::announced(Plan::members(3)).await;
     cluster.agree().await;
     let third = cluster.take(THIRD).kill().await;
     let refused = cluster.take(REFUSED).kill().await;
     let disk = cluster.take(FORCED).kill().await;
+    let before_force = disk.fork();
     force(&mut cluster, FORCED, disk).await;
     cluster.node(FORCED).put("alone", "value").await.expect("one is enough");
     cluster.grow(FORCED, ADDED.0, false).await;
@@ -226,17 +233,22 @@ async fn interrupt_search() -> (Cluster, FaultyDisk, FaultyDisk) {
     // Under two of the five election timeouts for which it looks.
     sleep(Duration::from_millis(700)).await;
     let refused = cluster.take(REFUSED).lose_power(1).await;
-    (cluster, refused, third)
+    (cluster, OldDisks { before_force, refused, third })
+}
+
+async fn assert_stays(cluster: &Cluster, id: MemberId) {
+    let fatal = timeout(Duration::from_secs(10), cluster.node(id).member.fatal()).await;
+    assert!(fatal.is_err(), "{fatal:?}");
 }
 
 /// Its log names no other member of the new cluster, and none of them calls it.
 #[test]
 fn a_member_yields_to_a_force_also_after_the_forced_member_has_left() {
     simulate(|| async {
-        let (mut cluster, refused, _) = interrupt_search().await;
+        let (mut cluster, disks) = interrupt_search().await;
         cluster.change_when_healthy(ADDED, remove(FORCED)).await;
         cluster.wait_for_end(FORCED).await;
-        cluster.restart(REFUSED, refused).await;
+        cluster.restart(REFUSED, disks.refused).await;
         let disk = cluster.wait_for_end(REFUSED).await;
         let marker = disk.contents(&Path::new(MEMBER).join("removed")).expect("the marker file");
         assert!(marker.ends_with(b" by force\n"));
@@ -245,18 +257,50 @@ fn a_member_yields_to_a_force_also_after_the_forced_member_has_left() {
 }
 
 #[test]
-fn a_member_does_not_yield_to_a_forced_cluster_that_has_stopped() {
+fn a_member_does_not_yield_once_the_forced_member_is_stopped() {
     simulate(|| async {
-        let (mut cluster, refused, third) = interrupt_search().await;
+        let (mut cluster, disks) = interrupt_search().await;
         cluster.take(FORCED).stop().await;
-        cluster.take(ADDED).stop().await;
-        let has_list = || refused.contents(&Path::new(MEMBER).join("forced-peers")).is_ok();
-        cluster.restart(REFUSED, refused.clone()).await;
-        sleep(Duration::from_secs(10)).await;
+        let has_list = || disks.refused.contents(&Path::new(MEMBER).join("forced-peers")).is_ok();
+        cluster.restart(REFUSED, disks.refused.clone()).await;
+        assert_stays(&cluster, REFUSED).await;
         assert!(has_list());
-        cluster.restart(THIRD, third).await;
+        cluster.take(ADDED).stop().await;
+        cluster.restart(THIRD, disks.third).await;
         cluster.all_serve().await;
         eventually("it forgets the forced cluster", || !has_list()).await;
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn a_forced_member_whose_disk_is_put_back_counts_for_the_quorum() {
+    simulate(|| async {
+        let (mut cluster, disks) = interrupt_search().await;
+        cluster.restart(REFUSED, disks.refused).await;
+        sleep(Duration::from_millis(500)).await;
+        cluster.change_when_healthy(ADDED, remove(FORCED)).await;
+        cluster.wait_for_end(FORCED).await;
+        sleep(Duration::from_millis(500)).await;
+        cluster.restart(FORCED, disks.before_force).await;
+        assert_stays(&cluster, REFUSED).await;
+        cluster.node(REFUSED).put("again", "value").await.expect("two of three");
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn a_member_looks_for_its_quorum_anew_when_a_forced_one_returns() {
+    simulate(|| async {
+        let (mut cluster, disks) = interrupt_search().await;
+        cluster.restart(REFUSED, disks.refused).await;
+        sleep(Duration::from_millis(500)).await;
+        let disk = cluster.take(FORCED).kill().await;
+        assert_stays(&cluster, REFUSED).await;
+        cluster.restart(FORCED, disk).await;
+        sleep(Duration::from_millis(1_000)).await;
+        cluster.restart(THIRD, disks.third).await;
+        assert_stays(&cluster, REFUSED).await;
         cluster.stop().await;
     });
 }

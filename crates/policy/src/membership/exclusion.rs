@@ -27,11 +27,11 @@ pub struct Facts {
 
 /// A forced new cluster that has removed this member, and has all entries that are applied here.
 pub struct Force {
-    /// The forced peer.
+    /// A member of that cluster that refuses this one.
     pub by: MemberId,
-    /// The time since this member learned of it.
+    /// The time for which it has refused this member without a break.
     pub age: Duration,
-    /// This member, and those that have answered it in that time.
+    /// This member, and those that have answered it since the first refusal.
     pub answered: BTreeSet<MemberId>,
 }
 

@@ -57,15 +57,7 @@ pub(crate) fn open<E: Environment>(
         }
         kvorum_wal::discard_unused(&**disk, wal_dir)?;
     }
-    if disk.exists(&marker).map_err(disk_error)? {
-        if removal::has_yielded(&**disk, data_dir).unwrap_or(false) {
-            tracing::warn!(
-                "a forced member has removed this one: keep a copy of this data directory; to use it again, stop the forced \
-                 cluster, and delete the files member/removed and member/unusable"
-            );
-        }
-        return Err(StartError::Removed);
-    }
+    removal::check_marker(&**disk, data_dir)?;
     if setup.settings.force_new_cluster {
         newcomer::clear_unusable(&**disk, data_dir).map_err(disk_error)?;
     }
