@@ -132,6 +132,13 @@ impl<'a> Facts<'a> {
         }
         let is_unseen =
             |id| self.find(id).is_none_or(|it| matches!(it.state, State::Down | State::Unchecked));
+        // Members that join know no configuration yet, and the voters may not need them.
+        let is_joining = |it: &Member| it.raft().is_some_and(|raft| raft.voters.is_empty());
+        if self.members.iter().any(|it| is_unseen(it.id()))
+            && self.members.iter().all(|it| is_unseen(it.id()) || is_joining(it))
+        {
+            return true;
+        }
         let reported = self.rafts().flat_map(|(_, raft)| &raft.voters).map(|voters| &voters.ids);
         // A member that waits may have an old disk or none, so the voters may have changed without its knowledge.
         let is_waiting = |id| self.find(id).is_some_and(|it| matches!(it.state, State::Waiting(_)));

@@ -36,6 +36,15 @@ fn the_verdict_follows_the_sides_of_a_partition_that_were_asked() {
     }
 }
 
+/// It is listed as a voter, and gets its vote only once it has caught up.
+#[test]
+fn a_cut_off_member_without_a_configuration_does_not_show_an_outage() {
+    let mut view = side(2, &[1]);
+    assert_eq!(summary(&of(&view)), "Fail: Critical no-leader; Warning member-down;");
+    raft(&mut view, 1).voters.clear();
+    assert_eq!(summary(&of(&view)), "Unknown: Critical no-leader; Warning member-down;");
+}
+
 #[test]
 fn a_disk_is_given_up_only_if_a_sound_quorum_works_without_it() {
     let after = |change: fn(&mut ClusterView)| {
