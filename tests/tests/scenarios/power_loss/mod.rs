@@ -163,14 +163,6 @@ async fn during_a_defragmentation() {
     interrupt(compact, defragment).await;
 }
 
-/// True if the last start has opened a checkpoint that the member had neither written nor opened until the loss. A snapshot
-/// is durable before its install is logged.
-fn has_opened_snapshot(log: &str, until_loss: &str) -> bool {
-    let opened = log.rsplit_once("origin=the checkpoint at ");
-    let position = opened.and_then(|(_, rest)| rest.split_whitespace().next());
-    position.is_some_and(|position| until_loss.split([' ', '=', '\n']).all(|word| word != position))
-}
-
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root"]
 async fn during_a_snapshot() {
@@ -199,12 +191,9 @@ async fn during_a_snapshot() {
                 sleep(Duration::from_millis(1)).await;
             }
             sleep(delay).await;
-            let until_loss = site.cut_power();
-            moments.record(until_loss.matches(INSTALLED).count() == installed_count);
+            moments.record(site.cut_power().matches(INSTALLED).count() == installed_count);
             site.restart_and_check().await;
-            let log = site.cluster.process(0).log();
-            let is_logged = log.matches(INSTALLED).count() > installed_count;
-            assert!(is_logged || has_opened_snapshot(&log, &until_loss), "no snapshot has arrived");
+            assert!(site.cluster.process(0).log().matches(INSTALLED).count() > installed_count);
             site.cluster.assert_members_agree().await;
         }
     }
