@@ -236,15 +236,21 @@ async fn etcd_17529_hundreds_of_watchers_on_one_slow_stream_get_all_events_or_ar
             ..watch("a", "c")
         });
         let mut runs = recorded(&stream, requests.collect()).await;
+        for run in &mut runs {
+            let response = stream.response().await;
+            assert!(response.created, "{response:?}");
+            run.heard.push(heard(0, response));
+        }
         let mut other = endpoint.watch();
         other.create(watch("a", "c")).await;
         assert!(other.response().await.created);
-        // The stream is not read meanwhile, and gets far more than it can buffer.
-        for number in 0..100 {
+        // The stream is not read meanwhile. Its watchers share their events, so its queue fills only if each revision is
+        // delivered separately, and takes an entry for each watcher.
+        for number in 0..150 {
             put_into(&mut store, &endpoint, ["a", "b"][number % 2], &"x".repeat(1000)).await;
+            told_next(&mut other, 1).await;
         }
         // The events were offered to the full stream before the compaction: a later one was already sent elsewhere.
-        told_next(&mut other, 100).await;
         put_into(&mut store, &endpoint, "b", "later").await;
         told_next(&mut other, 1).await;
         let mut compactions = Vec::new();
