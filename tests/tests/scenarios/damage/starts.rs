@@ -2,11 +2,13 @@
 
 use std::fs;
 
+use kvorum_proto::api::etcdserverpb::DefragmentRequest;
 use kvorum_testkit::{Cluster, eventually};
 
 use super::files::{
     contents, damage_manifests, entry_with, flip, short_segments, state_contents, zero_from,
 };
+use crate::released::write_all;
 
 /// A cluster of one that was stopped cleanly after its write of `last value`.
 async fn stopped_member() -> Cluster {
@@ -90,4 +92,34 @@ async fn a_state_that_cannot_be_used_or_replaced_is_kept() {
         assert!(refusal.contains("snapshot salvage"), "{refusal}");
         assert!(state_contents(cluster.data_dir(0)) == before, "the refused start changed a file");
     }
+}
+
+/// A snapshot is durable before it replaces the log. A crash in between leaves the new state beside the old log.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_start_reports_the_snapshot_whose_install_it_completes() {
+    let installs =
+        |cluster: &mut Cluster| cluster.process(0).log().matches("snapshot installed").count();
+    let mut cluster = Cluster::of(3).as_processes().start().await;
+    cluster.stop(0).await;
+    let wal_dir = cluster.data_dir(0).join("member/wal");
+    let old_log = contents(&wal_dir);
+    // An erasure purges the entries that the member lacks.
+    let endpoint = cluster.endpoint(cluster.leader().await);
+    endpoint.put("key", "old").await.unwrap();
+    let revision = endpoint.put("key", "new").await.unwrap().header.unwrap().revision;
+    endpoint.compact(revision).await.unwrap();
+    for endpoint in cluster.endpoints() {
+        endpoint.maintenance().defragment(DefragmentRequest {}).await.unwrap();
+    }
+    cluster.restart(0).await;
+    eventually("the install", async || (installs(&mut cluster) == 1).then_some(()).ok_or("none"))
+        .await;
+    (0..3).for_each(|member| cluster.kill(member));
+
+    fs::remove_dir_all(&wal_dir).unwrap();
+    write_all(old_log.into_iter().collect());
+    cluster.launch(0).await;
+    let status = eventually("a status", async || cluster.endpoint(0).status().await).await;
+    assert_eq!(status.header.unwrap().revision, revision);
+    assert_eq!(installs(&mut cluster), 2);
 }

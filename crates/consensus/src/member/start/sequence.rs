@@ -223,6 +223,12 @@ async fn open_machine<E: Environment>(
     if let Some(applied) = opened.machine.applied() {
         let cut = rebuild::truncate_conflicting_end(log, applied, startup).await;
         cut.map_err(disk_error)?;
+        if log.last().is_none_or(|last| last.index < applied.index) {
+            tracing::info!(
+                position = %applied,
+                "snapshot installed: the stored state is ahead of the log, and replaces it"
+            );
+        }
     }
     log_rejected(&opened.refused);
     if let count @ 1.. = opened.machine.reader().store().damaged_segment_count() {
