@@ -55,7 +55,9 @@ impl<E: Environment> ReadIndex<E> {
         let begun = self.raft.now();
         // Learn the commit index from a confirmed leader, and then apply up to it.
         let committed = loop {
-            if let Some(position) = self.newest_committed().await {
+            // A client's read may have reached a leader that is gone now.
+            let newest = self.newest_committed().await;
+            if let Some(position) = newest.or(self.first_confirmed.get().copied()) {
                 break position;
             }
             let waited = self.raft.now().saturating_sub(begun);
@@ -85,8 +87,10 @@ impl<E: Environment> ReadIndex<E> {
             E::sleep(RETRY_DELAY).await;
         }
         // The leader's id is published shortly after the leader answers. Many clients ask for it first, so wait for it
-        // too.
-        let _ = self.raft.leadership.watch().wait_for(|known| known.leader.is_some()).await;
+        // too, unless the leader is lost meanwhile.
+        let mut leadership = self.raft.leadership.watch();
+        let published = async { drop(leadership.wait_for(|known| known.leader.is_some()).await) };
+        drop(E::timeout(self.raft.election_timeout(), published).await);
         let waited = self.raft.now().saturating_sub(begun);
         tracing::info!(
             index = committed.index,

@@ -5,8 +5,9 @@ mod queue;
 pub(crate) mod repair;
 mod rounds;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
+use kvorum_types::Position;
 use tokio::sync::watch;
 
 use crate::environment::Environment;
@@ -20,6 +21,8 @@ pub(crate) struct ReadIndex<E: Environment> {
     pub(crate) raft: Arc<RaftMember<E>>,
     pub(crate) budget: Arc<Budget>,
     pub(crate) reads: Arc<Reads>,
+    /// The result of the first successful round. It covers all that was committed before this member's start.
+    pub(crate) first_confirmed: OnceLock<Position>,
     /// True once this member has caught up since its start. Never goes back to false.
     pub(crate) caught_up: watch::Sender<bool>,
 }

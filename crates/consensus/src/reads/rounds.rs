@@ -45,7 +45,10 @@ impl<E: Environment> ReadIndex<E> {
     /// Runs a round for these reads. If it fails, they wait for another.
     async fn confirm(&self, reads: Vec<WaitingRead>, leader: Option<VotedLeader>) {
         match self.round(leader).await {
-            Some(read) => self.reads.confirmed(reads, read),
+            Some(read) => {
+                self.first_confirmed.get_or_init(|| read);
+                self.reads.confirmed(reads, read);
+            }
             None => {
                 E::sleep(RETRY_DELAY).await;
                 self.reads.requeue(reads);

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use kvorum_disk::FaultyDisk;
+use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
 
-use crate::harness::{Cluster, Network, Node, Plan, eventually, simulate, sleep};
+use crate::harness::{Cluster, Network, Node, Plan, body_of, eventually, simulate, sleep};
 
 /// Reads a key from a member's own state, as soon as that may be read.
 async fn read_own_state(cluster: &Cluster, id: MemberId, key: &str) -> Option<String> {
@@ -78,6 +79,33 @@ fn without_a_majority_only_members_that_were_not_restarted_answer_reads() {
         cluster.restart(MemberId(3), lost).await;
         assert_eq!(read_own_state(&cluster, restarted, "key").await.as_deref(), Some("value"));
         cluster.network.heal();
+        cluster.stop().await;
+    });
+}
+
+/// The catch-up's own request is lost, a client's read passes, and then the quorum is gone.
+#[test]
+fn a_member_that_has_served_a_linearizable_read_catches_up_without_a_leader() {
+    simulate(|| async {
+        let mut cluster = Cluster::start(Plan::members(3)).await;
+        let leader = cluster.leader().await;
+        let restarted = cluster.other_than(leader).id;
+        let disk = cluster.take(restarted).stop().await;
+        cluster.node(leader).put("key", "value").await.expect("a put");
+        let is_request = |body: &Body| matches!(body, Body::ReadIndexRequest(_));
+        let _loss = cluster.network.set_filter(move |from, _, _, message| {
+            from != restarted || !is_request(&body_of(message))
+        });
+        cluster.restart(restarted, disk).await;
+        eventually("it follows", || cluster.node(restarted).get_here("key").is_some()).await;
+        cluster.network.wait_for_message(restarted, is_request).await;
+        cluster.network.clear_filter();
+        assert_eq!(cluster.node(restarted).get("key").await.as_deref(), Some("value"));
+        assert!(!cluster.node(restarted).member.has_caught_up(), "the catch-up came first");
+        for other in cluster.ids().into_iter().filter(|id| *id != restarted) {
+            cluster.take(other).kill().await;
+        }
+        assert_eq!(read_own_state(&cluster, restarted, "key").await.as_deref(), Some("value"));
         cluster.stop().await;
     });
 }

@@ -1,6 +1,6 @@
 //! Builds the components of a member, each with the others that it uses.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use kvorum_policy::membership::tls_switch::Wait;
 use kvorum_types::Incarnation;
@@ -87,6 +87,7 @@ pub(super) fn assemble<E: Environment>(
             raft: raft.clone(),
             budget: budget.clone(),
             reads: reads.clone(),
+            first_confirmed: OnceLock::new(),
             caught_up: watch::Sender::new(false),
         }),
         leases: leases(&raft, budget, &reads, &parts),
