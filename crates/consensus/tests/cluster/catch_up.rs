@@ -103,8 +103,12 @@ fn a_member_that_has_served_a_linearizable_read_catches_up_without_a_leader() {
         assert_eq!(cluster.node(restarted).get("key").await.as_deref(), Some("value"));
         assert!(!cluster.node(restarted).member.has_caught_up(), "the catch-up came first");
         for other in cluster.ids().into_iter().filter(|id| *id != restarted) {
-            cluster.take(other).kill().await;
+            cluster.network.hold(other, restarted);
         }
+        // After a pause, the member may give its leader up before the catch-up goes on.
+        cluster.network.set_paused(restarted, true);
+        sleep(Duration::from_secs(3)).await;
+        cluster.network.set_paused(restarted, false);
         assert_eq!(read_own_state(&cluster, restarted, "key").await.as_deref(), Some("value"));
         cluster.stop().await;
     });
