@@ -100,7 +100,8 @@ async fn a_start_reports_the_snapshot_whose_install_it_completes() {
     let installs =
         |cluster: &mut Cluster| cluster.process(0).log().matches("snapshot installed").count();
     let mut cluster = Cluster::of(3).as_processes().start().await;
-    cluster.stop(0).await;
+    // A clean stop would leave a segment. The checkpoint that frees it after the install proves the old log outdated.
+    cluster.kill(0);
     let wal_dir = cluster.data_dir(0).join("member/wal");
     let old_log = contents(&wal_dir);
     // An erasure purges the entries that the member lacks.
