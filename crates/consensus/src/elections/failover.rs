@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use kvorum_policy::leadership::failover::{Action, Witness, decide};
+use kvorum_policy::leadership::failover::{Action, Elector, decide};
 use kvorum_proto::peer;
 use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
@@ -116,22 +116,21 @@ impl<E: Environment> Elections<E> {
         let others =
             self.raft.voters().into_iter().filter(|id| ![me, followed.leader].contains(id));
         let mut answers: FuturesUnordered<_> =
-            others.map(|id| self.ask_witness(id, followed)).collect();
+            others.map(|id| self.ask_elector(id, followed)).collect();
         let last = self.raft.log_end();
-        let mut witnesses =
-            vec![Witness { last, rank: self.health.own_candidacy().rank(), id: me }];
-        while decide(&voter_sets, &witnesses, failed) == Action::AwaitQuorum {
+        let mut electors = vec![Elector { last, rank: self.health.own_candidacy().rank(), id: me }];
+        while decide(&voter_sets, &electors, failed) == Action::AwaitQuorum {
             let Some(answer) = answers.next().await else { return Action::AwaitQuorum };
-            witnesses.extend(answer);
+            electors.extend(answer);
         }
         // Voters that count different quorums could choose different candidates, which would split the vote.
         let rest = async {
             while let Some(answer) = answers.next().await {
-                witnesses.extend(answer);
+                electors.extend(answer);
             }
         };
         drop(E::timeout(self.raft.heartbeat_interval() / 2, Box::pin(rest)).await);
-        decide(&voter_sets, &witnesses, failed)
+        decide(&voter_sets, &electors, failed)
     }
 
     /// True if contact with the leader has resumed while the other voters were polled.
@@ -144,13 +143,13 @@ impl<E: Environment> Elections<E> {
         }
     }
 
-    async fn ask_witness(&self, id: MemberId, followed: &Followed) -> Option<Witness> {
+    async fn ask_elector(&self, id: MemberId, followed: &Followed) -> Option<Elector> {
         let member_id = self.raft.id.0;
         let lost_leader = Some(codec::vote_to_wire(&followed.vote));
         let request = peer::ProbeRequest { member_id, lost_leader, ..Default::default() };
         let reply = self.health.send_probe(id, request).await.filter(|it| it.has_lost_leader)?;
         let last = reply.last.map(codec::position_from_wire);
-        Some(Witness { last, rank: self.health.candidacies.of(id).rank(), id })
+        Some(Elector { last, rank: self.health.candidacies.of(id).rank(), id })
     }
 
     /// Lets a voter stand at once. It does so only while it still follows the lost leader.

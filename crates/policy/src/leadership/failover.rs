@@ -13,7 +13,7 @@ use crate::quorum::is_quorum;
 
 /// A voter that has lost the leader.
 #[derive(Clone, Copy, Debug)]
-pub struct Witness {
+pub struct Elector {
     /// Its id.
     pub id: MemberId,
     /// The end of its log.
@@ -29,22 +29,22 @@ pub enum Action {
     AwaitQuorum,
     /// This voter has the best log of those that were not tried yet.
     Nominate(MemberId),
-    /// All witnesses were nominated in vain, so each may be tried again.
+    /// All electors were nominated in vain, so each may be tried again.
     StartOver,
 }
 
 /// Chooses the candidate. `failed` are the voters that were nominated before, and did not stand.
 pub fn decide(
     voter_sets: &[BTreeSet<MemberId>],
-    witnesses: &[Witness],
+    electors: &[Elector],
     failed: &BTreeSet<MemberId>,
 ) -> Action {
-    let is_witness = |id| witnesses.iter().any(|it| it.id == id);
-    if !voter_sets.iter().all(|voters| is_quorum(voters, is_witness)) {
+    let is_elector = |id| electors.iter().any(|it| it.id == id);
+    if !voter_sets.iter().all(|voters| is_quorum(voters, is_elector)) {
         return Action::AwaitQuorum;
     }
     // The log comes first, because no voter elects a candidate that is behind it.
-    let untried = witnesses.iter().filter(|it| !failed.contains(&it.id));
+    let untried = electors.iter().filter(|it| !failed.contains(&it.id));
     let best = untried.max_by_key(|it| (it.last, it.rank, Reverse(it.id)));
     best.map_or(Action::StartOver, |it| Action::Nominate(it.id))
 }
@@ -55,8 +55,8 @@ mod tests {
     use crate::leadership::Candidacy;
 
     #[test]
-    fn the_best_witness_of_a_quorum_stands() {
-        let voter = |id, index, priority| Witness {
+    fn the_best_elector_of_a_quorum_stands() {
+        let voter = |id, index, priority| Elector {
             id: MemberId(id),
             last: Some(Position::new(1, index)),
             rank: Candidacy { priority, ..Candidacy::default() }.rank(),

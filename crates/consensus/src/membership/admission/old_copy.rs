@@ -217,7 +217,7 @@ impl<E: Environment> StartCheck<E> {
                         self.report(reason);
                         moved::see(original, self.raft.now());
                     } else if original.is_none() || unanswered.len() < peer_count {
-                        self.report(self.unresponsive_witness(found, &unanswered)?);
+                        self.report(self.unresponsive_voter(found, &unanswered)?);
                     }
                     deadline = self.raft.now() + self.raft.election_timeout();
                 }
@@ -235,7 +235,7 @@ impl<E: Environment> StartCheck<E> {
     }
 
     /// The reason to wait, if an unresponsive voter may count on what an earlier start has found missing.
-    fn unresponsive_witness(&self, found: OwnDisk, unanswered: &[MemberId]) -> Option<String> {
+    fn unresponsive_voter(&self, found: OwnDisk, unanswered: &[MemberId]) -> Option<String> {
         let voters = self.raft.voters();
         let (saved, silent) = found.saved.zip(unanswered.iter().find(|id| voters.contains(id)))?;
         Some(format!(
