@@ -94,6 +94,7 @@ const TESTING: &[&str] = &[
     "prost",
     "rand",
     "serde_json",
+    "stateright",
     "syn",
     "tempfile",
     "tikv-jemalloc-ctl",
@@ -105,7 +106,7 @@ const TESTING: &[&str] = &[
 ];
 
 /// Every package of the workspace, lowest first.
-const PACKAGES: [Package; 29] = [
+const PACKAGES: [Package; 30] = [
     Package { folder: "crates/types", workspace: &[], layers: &[CORE] },
     Package { folder: "crates/random", workspace: &[], layers: &[] },
     Package {
@@ -133,6 +134,7 @@ const PACKAGES: [Package; 29] = [
         layers: &[CORE, &["rustix"]],
     },
     Package { folder: "crates/heap", workspace: &["profile"], layers: &[CORE, JEMALLOC] },
+    Package { folder: "crates/witness", workspace: &["disk", "types"], layers: &[CORE] },
     Package { folder: "crates/wal", workspace: &["disk", "types"], layers: &[CORE] },
     Package {
         folder: "crates/mvcc",
@@ -159,7 +161,7 @@ const PACKAGES: [Package; 29] = [
     },
     Package {
         folder: "crates/backup",
-        workspace: &["auth", "catalog", "disk", "lease", "machine", "mvcc", "types"],
+        workspace: &["auth", "catalog", "disk", "lease", "machine", "mvcc", "types", "witness"],
         layers: &[
             CORE,
             RUNTIME,
@@ -169,7 +171,10 @@ const PACKAGES: [Package; 29] = [
     },
     Package {
         folder: "crates/consensus",
-        workspace: &["disk", "lease", "machine", "mvcc", "policy", "pool", "proto", "types", "wal"],
+        workspace: &[
+            "disk", "lease", "machine", "mvcc", "policy", "pool", "proto", "types", "wal",
+            "witness",
+        ],
         layers: &[CORE, RUNTIME, OPENRAFT, &["prost", "rand", "zstd"]],
     },
     Package {
@@ -206,6 +211,7 @@ const PACKAGES: [Package; 29] = [
             "types",
             "wal",
             "watch",
+            "witness",
         ],
         layers: &[CORE, RUNTIME, PROTOBUF, SERVER, &["flate2"]],
     },
@@ -216,7 +222,7 @@ const PACKAGES: [Package; 29] = [
     },
     Package {
         folder: "crates/testkit",
-        workspace: &["client", "disk", "machine", "proto", "random", "server", "types"],
+        workspace: &["client", "disk", "machine", "proto", "random", "server", "types", "witness"],
         layers: &[CORE, RUNTIME, PROTOBUF, TESTING, &["rustix"]],
     },
     Package { folder: "tests", workspace: &["client"], layers: &[TESTING, PROTOBUF_GENERATOR] },
@@ -254,6 +260,7 @@ const PACKAGES: [Package; 29] = [
             "disk",
             "policy",
             "judges",
+            "witness",
             "lease",
             "machine",
             "mvcc",

@@ -7,7 +7,7 @@ use crate::Finding;
 use crate::source::Source;
 
 /// Crates that are driven by step functions: no clock, no thread, no file access except through `disk`.
-const STEPPED_CRATES: [&str; 12] = [
+const STEPPED_CRATES: [&str; 13] = [
     "crates/auth",
     "crates/consensus",
     "crates/etcd-data",
@@ -20,6 +20,7 @@ const STEPPED_CRATES: [&str; 12] = [
     "crates/types",
     "crates/wal",
     "crates/watch",
+    "crates/witness",
 ];
 
 /// The one crate that makes bytes durable.
@@ -122,6 +123,7 @@ const PARSING_FILES: &[&str] = &[
     "crates/tls/src/x509/key.rs",
     "crates/tls/src/x509/names.rs",
     "crates/types/src/cursor.rs",
+    "crates/witness/src/record.rs",
     "crates/wal/src/identity.rs",
     "crates/wal/src/log_scan.rs",
     "crates/wal/src/reader.rs",
