@@ -103,6 +103,8 @@
 //!
 //! With [`Autopilot`], the leader makes these changes itself, and a member without a usable log asks it for a new id.
 //!
+//! With [`WitnessSettings`], an even number of voters gets one more, which is a record in a bucket ([`kvorum_witness`]).
+//!
 //! # Invariants
 //!
 //! - `purged <= applied <= committed <= last`. Entries that are committed are never truncated.
@@ -134,7 +136,7 @@
 //! | folder | holds | component |
 //! |---|---|---|
 //! | `member` | the interface, the data directory, the start, and the routing of peers' requests | [`Member`] |
-//! | `membership` | a membership change, the autopilot, and the admission of a starting member | `Changes`, `Pilot` |
+//! | `membership` | a membership change, the autopilot, the witness, and the admission of a starting member | `Changes`, `Pilot`, `WitnessTasks` |
 //! | `leases` | keep-alives and expiry | `Leases` |
 //! | `writes` | a write: admission, batching and forwarding | `Writer` |
 //! | `reads` | a read: barriers, catching up after a start, and copies of damaged records | `ReadIndex` |
@@ -180,7 +182,7 @@ pub use self::environment::{
     EraseError, FatalError, InitialMember, LeaseError, Limits, MESSAGE_BYTES_MAX, MemberSetup,
     Notifier, Observation, OtherRun, PipeRx, PipeTx, ProposeError, ReadBarrierError, Removed,
     RepeatLimit, Runtime, Settings, SnapshotSaved, StartError, Step, TokioRuntime, TransferError,
-    Transport, WallClock, Worker, Workers,
+    Transport, WallClock, WitnessSettings, Worker, Workers,
 };
 pub use self::leases::TimeToLive;
 pub use self::member::directory::{

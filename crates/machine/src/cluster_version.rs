@@ -8,6 +8,7 @@
 //! | 0 | 0.1.0 | everything up to the command DOWNGRADE |
 //! | 1 | 0.2.0 | the commands RAISE_LEVEL and AUTH, the cluster version in the metadata, users and roles, transactions nested deeper than 48 |
 //! | 2 | 0.3.0 | the commands MEMBER_OBSERVE and QUOTA; the peer messages of reversed connections, repairs, joins and reports, and records of first starts |
+//! | 3 | 0.4.0 | a witness in the Raft configuration |
 //!
 //! The version that a cluster uses is part of the replicated state. It starts at 0 and is raised by the command
 //! RAISE_LEVEL, which is proposed when a newer command is first needed and every member has announced support for it.
@@ -22,10 +23,14 @@ use kvorum_proto::wire::TxnRequest;
 use kvorum_proto::wire::request_op::Request;
 
 /// The newest cluster version that this release supports.
-pub const CLUSTER_VERSION_MAX: u32 = 2;
+pub const CLUSTER_VERSION_MAX: u32 = 3;
+
+/// The cluster version that first supports a witness.
+pub const WITNESS_VERSION: u32 = 3;
 
 /// The first release that supports each cluster version, starting with 0.
-const FIRST_VERSIONS: [&str; CLUSTER_VERSION_MAX as usize + 1] = ["0.1.0", "0.2.0", "0.3.0"];
+const FIRST_VERSIONS: [&str; CLUSTER_VERSION_MAX as usize + 1] =
+    ["0.1.0", "0.2.0", "0.3.0", "0.4.0"];
 
 /// The first release that supports a cluster version. For an unknown one this is the current release.
 pub fn first_version(cluster_version: u32) -> &'static str {

@@ -11,6 +11,7 @@
 //! |---|---|---|
 //! | [`leadership`] | who leads, after a failure or by a handover | `consensus/src/elections` |
 //! | [`membership`] | who joins, votes, is replaced or removed | `consensus/src/membership` |
+//! | [`witness`] | when a leader holds the witness | `consensus/src/membership/witness` |
 //! | [`compaction`] | which history is dropped | `server/src/tasks` |
 //! | [`hashes`] | whose data is right when members differ | `server/src/tasks`, `server/src/doctor` |
 //! | [`migration`] | whether this cluster or an etcd takes writes | `server/src/migration/live` |
@@ -35,3 +36,4 @@ pub mod leadership;
 pub mod membership;
 pub mod migration;
 mod quorum;
+pub mod witness;

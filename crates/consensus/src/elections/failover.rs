@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use kvorum_policy::leadership::failover::{Action, Elector, decide};
+use kvorum_policy::witness::WITNESS;
 use kvorum_proto::peer;
 use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
@@ -113,8 +114,8 @@ impl<E: Environment> Elections<E> {
     async fn poll_voters(&self, followed: &Followed, failed: &BTreeSet<MemberId>) -> Action {
         let me = self.raft.id;
         let voter_sets = self.raft.voter_sets();
-        let others =
-            self.raft.voters().into_iter().filter(|id| ![me, followed.leader].contains(id));
+        let voters = self.raft.voters().into_iter().chain(self.raft.witness_id().map(|_| WITNESS));
+        let others = voters.filter(|id| ![me, followed.leader].contains(id));
         let mut answers: FuturesUnordered<_> =
             others.map(|id| self.ask_elector(id, followed)).collect();
         let last = self.raft.log_end();
@@ -144,6 +145,12 @@ impl<E: Environment> Elections<E> {
     }
 
     async fn ask_elector(&self, id: MemberId, followed: &Followed) -> Option<Elector> {
+        if id == WITNESS {
+            let term = followed.vote.leader_id.term + 1;
+            let (witness, last) = self.raft.witness_id().zip(self.raft.log_end())?;
+            self.raft.witness.pre_vote::<E::Runtime>(witness, term, last).await.ok()?;
+            return Some(Elector { id, last: None, rank: self.health.own_candidacy().rank() });
+        }
         let member_id = self.raft.id.0;
         let lost_leader = Some(codec::vote_to_wire(&followed.vote));
         let request = peer::ProbeRequest { member_id, lost_leader, ..Default::default() };

@@ -13,6 +13,7 @@ use openraft::async_runtime::Select2;
 
 use super::Elections;
 use crate::environment::{Environment, TransferError};
+use crate::raft::witness::Phase;
 
 /// The interval for checking whether the other member has caught up, or leads.
 const INTERVAL: Duration = Duration::from_millis(5);
@@ -133,6 +134,10 @@ impl<E: Environment> Elections<E> {
     /// The voters that can take over, because they have what this leader had at the time `within` before now. They are
     /// sorted by their candidacy, and then by how much of the log they have.
     pub(crate) fn candidates(&self, within: Duration) -> Vec<MemberId> {
+        // The witness votes for nobody but its holder, which may be about to stop.
+        if self.raft.witness.hold.phase() != Phase::Idle {
+            return Vec::new();
+        }
         // A new leader first waits for the entries that it lacks, and no member can write meanwhile.
         let mut candidates = self.others();
         candidates.retain(|id| self.raft.keeps_up(*id, within));

@@ -29,6 +29,7 @@ pub use self::runtime::{Runtime, TokioRuntime};
 pub(crate) use self::runtime::{random, spawn};
 pub use self::settings::{
     Autopilot, DEFAULT_LEADER_PRIORITY, InitialMember, Limits, MemberSetup, Settings,
+    WitnessSettings,
 };
 pub(crate) use self::small_file::SmallFile;
 pub(crate) use self::stop::Stop;

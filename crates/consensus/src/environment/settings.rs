@@ -24,6 +24,9 @@ const CATCHUP_BYTES: u64 = 512 * 1024 * 1024;
 /// The default interval for lease checkpoints, as in etcd.
 const LEASE_CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5 * 60);
 
+/// The default interval for checking the witness. Four voters then make under 500 requests an hour.
+const WITNESS_CHECK_INTERVAL: Duration = Duration::from_secs(30);
+
 /// The priority of a member that sets none.
 pub const DEFAULT_LEADER_PRIORITY: u32 = 1;
 
@@ -61,6 +64,8 @@ pub struct Settings {
     pub auto_promote: bool,
     /// None: an operator manages the members.
     pub autopilot: Option<Autopilot>,
+    /// None: this member asks for no witness, and cannot use one.
+    pub witness: Option<WitnessSettings>,
     /// The number of entries before the newest checkpoint that the log keeps for lagging followers.
     pub catchup_entries: u64,
     /// The most bytes of those entries, counted back from the last checkpoint but one. The log after that checkpoint is
@@ -100,6 +105,7 @@ impl Settings {
             leader_priority: DEFAULT_LEADER_PRIORITY,
             auto_promote: false,
             autopilot: None,
+            witness: None,
             catchup_entries: 5_000,
             catchup_bytes: CATCHUP_BYTES,
             checkpoint_bytes: 32 * 1024 * 1024,
@@ -146,6 +152,22 @@ impl Autopilot {
     /// The peer URLs of the other initial members.
     pub(crate) fn others(&self) -> impl Iterator<Item = &String> {
         self.listed.iter().filter(|(name, _)| **name != self.name).flat_map(|(_, urls)| urls)
+    }
+}
+
+/// The settings of a member that uses a witness.
+#[derive(Clone, Debug)]
+pub struct WitnessSettings {
+    /// The location of the witness's record.
+    pub store: Arc<dyn kvorum_witness::Store>,
+    /// The interval at which a leader writes the record while all members are up.
+    pub check_interval: Duration,
+}
+
+impl WitnessSettings {
+    /// The defaults for a location.
+    pub fn new(store: Arc<dyn kvorum_witness::Store>) -> WitnessSettings {
+        WitnessSettings { store, check_interval: WITNESS_CHECK_INTERVAL }
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use kvorum_policy::membership::placement::Placement;
-use kvorum_proto::peer::ProbeReply;
+use kvorum_proto::peer::{ProbeReply, WitnessState};
 use kvorum_types::MemberId;
 use parking_lot::Mutex;
 
@@ -18,6 +18,8 @@ pub(crate) struct Deployment {
     pub(crate) voters_wanted: Option<usize>,
     /// True once its orchestrator has told it to stop.
     pub(crate) is_stopping: bool,
+    /// Another member's view of the witness.
+    pub(super) witness: Option<WitnessState>,
 }
 
 /// This member's report, and the last one of each other member.
@@ -34,7 +36,7 @@ impl Deployments {
 
     /// A reply that has only this member's report.
     pub(super) fn own_reply(&self) -> ProbeReply {
-        let Deployment { placement, voters_wanted, is_stopping } = self.own.lock().clone();
+        let Deployment { placement, voters_wanted, is_stopping, .. } = self.own.lock().clone();
         ProbeReply {
             zone: placement.zone,
             node: placement.node,
@@ -49,6 +51,7 @@ impl Deployments {
             placement: Placement { zone: reply.zone.clone(), node: reply.node.clone() },
             voters_wanted: Some(reply.voters_wanted as usize).filter(|count| *count > 0),
             is_stopping: reply.is_stopping,
+            witness: reply.witness.clone(),
         };
         self.reported.lock().insert(id, deployment);
     }

@@ -9,6 +9,8 @@ pub(crate) struct Doubts {
     at_start: Mutex<Option<String>>,
     /// The reason why it stays although peers refuse it (`membership::removal`).
     about_peers: Mutex<Option<String>>,
+    /// The reason why the witness gives it no vote (`membership::witness`).
+    about_witness: Mutex<Option<String>>,
 }
 
 impl Doubts {
@@ -20,11 +22,16 @@ impl Doubts {
         *self.about_peers.lock() = reason;
     }
 
+    pub(crate) fn set_about_witness(&self, reason: Option<String>) {
+        *self.about_witness.lock() = reason;
+    }
+
     pub(crate) fn has_any_at_start(&self) -> bool {
         self.at_start.lock().is_some()
     }
 
     pub(crate) fn first(&self) -> Option<String> {
-        self.at_start.lock().clone().or_else(|| self.about_peers.lock().clone())
+        let reasons = [&self.at_start, &self.about_peers, &self.about_witness];
+        reasons.into_iter().find_map(|reason| reason.lock().clone())
     }
 }

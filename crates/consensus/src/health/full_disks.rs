@@ -103,6 +103,7 @@ impl<E: Environment> Health<E> {
     pub(crate) fn is_needed(&self) -> bool {
         let reachable = self.reachable();
         let has_space = |id| reachable.contains(&id) && !self.full_disks.is_full(id);
+        let has_space = |voter| self.raft.member_for(voter).is_some_and(has_space);
         let mut configs = self.raft.voter_sets().into_iter();
         configs.any(|voters| voters.contains(&self.raft.id) && !is_quorum(&voters, has_space))
     }
@@ -122,11 +123,12 @@ impl<E: Environment> Health<E> {
         let silence_max = self.raft.election_timeout() * UNRESPONSIVE_ELECTIONS_MAX;
         let is_unresponsive =
             |id| leads && self.peer_health.downtimes.of(id, now).time > silence_max;
-        let disk_of = |id: &MemberId| match *id {
-            id if is_unresponsive(id) => VoterDisk::Unresponsive,
-            id if self.full_disks.is_full(id) => VoterDisk::Full,
-            id if self.raft.is_me(id) && self.is_disk_full() => VoterDisk::Full,
-            _ => VoterDisk::HasSpace,
+        let disk_of = |voter: &MemberId| match self.raft.member_for(*voter) {
+            None => VoterDisk::Unresponsive,
+            Some(id) if is_unresponsive(id) => VoterDisk::Unresponsive,
+            Some(id) if self.full_disks.is_full(id) => VoterDisk::Full,
+            Some(id) if self.raft.is_me(id) && self.is_disk_full() => VoterDisk::Full,
+            Some(_) => VoterDisk::HasSpace,
         };
         let configs = self.raft.voter_sets();
         // The leader does not recheck the cost of a follower's delete, so a follower counts only the voters that it reaches.
@@ -140,7 +142,11 @@ impl<E: Environment> Health<E> {
         };
         let voter_set = |voters: &BTreeSet<MemberId>| VoterSet {
             quorum: voters.len() / 2 + 1,
-            responsive: voters.iter().copied().filter(responds).collect(),
+            responsive: voters
+                .iter()
+                .filter_map(|id| self.raft.member_for(*id))
+                .filter(responds)
+                .collect(),
         };
         self.budget.set_voters(configs.iter().map(voter_set).collect());
         let is_refusing = configs

@@ -107,9 +107,13 @@ impl<E: Environment> Health<E> {
         if followed.silence >= silence_min && has_read {
             return Some(Loss::Silent);
         }
-        let is_closed = || !self.inbound.has_any(followed.leader);
-        (is_closed() && self.is_port_closed(followed.leader).await && is_closed())
-            .then_some(Loss::Dead)
+        self.is_dead(followed.leader).await.then_some(Loss::Dead)
+    }
+
+    /// True if none of a peer's connections to this member is open, and its port refuses a new one.
+    pub(crate) async fn is_dead(&self, id: MemberId) -> bool {
+        let is_closed = || !self.inbound.has_any(id);
+        is_closed() && self.is_port_closed(id).await && is_closed()
     }
 
     /// True if nothing listens at a member's address. A member that refuses a handshake gives a reason.

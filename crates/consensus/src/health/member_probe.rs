@@ -44,6 +44,9 @@ impl<E: Environment> Health<E> {
         if let Some(candidacy) = reply.candidacy {
             self.candidacies.record(asked, candidacy);
         }
+        if let Some(state) = &reply.witness {
+            self.raft.witness.knowledge.lock().learn(state);
+        }
         self.deployments.record(asked, &reply);
         self.clocks.record(asked, reply.unix_seconds, now);
         self.peers.versions.announce(asked, reply.level, now);
@@ -139,6 +142,7 @@ impl<E: Environment> Health<E> {
             level: CLUSTER_VERSION_MAX,
             unix_seconds: self.clocks.own().unwrap_or(0),
             lacks_tls: self.peers.dialer.tls_mode() == TlsMode::Off,
+            witness: self.own_witness_state(),
             ..self.deployments.own_reply()
         }
     }

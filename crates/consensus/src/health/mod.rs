@@ -13,6 +13,7 @@ mod peer_health;
 pub(crate) mod standings;
 pub(crate) mod start_records;
 mod unresponsive;
+mod witness_states;
 
 use std::sync::Arc;
 

@@ -31,13 +31,16 @@ use openraft::raft::{
 };
 use tokio::sync::Semaphore;
 
-use crate::environment::{Channel, Clock, Notifier, PipeRx, PipeTx, Stop, TokioRuntime, Transport};
+use crate::environment::{
+    Channel, Clock, Notifier, PipeRx, PipeTx, Settings, Stop, TokioRuntime, Transport,
+};
 use crate::peers::messages::{
     Entry, Node, Payload, TypeConfig, Vote, codec, compression, log_id, membership,
 };
 use crate::peers::{Addresses, Greeter, Peers};
 use crate::raft::SyncReports;
 use crate::raft::adapters::{Network, NetworkFactory};
+use crate::raft::witness::Witness;
 use crate::storage::{ApplierHandle, checkpoints, snapshot_receive};
 
 /// Number of appends that [`answers`] sends.
@@ -170,7 +173,9 @@ fn factory(answers: Vec<Bytes>) -> NetworkFactory<Script> {
     let addresses = Arc::new(Addresses::new(None, BTreeMap::new()));
     let greeter =
         Greeter::new(1, None, transfers.warnings.clone(), transfers.clock.clone(), PATIENCE);
+    let settings = Settings::new(MemberId(1), Default::default(), Vec::new());
     NetworkFactory {
+        witness: Arc::new(Witness::new(&settings, 1, transfers.clock.clone())),
         sync_reports: Arc::new(SyncReports::new(Arc::default())),
         peers: Arc::new(Peers::new(transport, addresses, greeter, PATIENCE)),
         transfers,

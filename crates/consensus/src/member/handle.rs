@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kvorum_machine::{self as machine, MachineReader, PartialReply, Reply};
+use kvorum_policy::witness::WITNESS;
 use kvorum_proto::entry::CommandKind;
-use kvorum_proto::peer::{DiscoverReply, JoinReply, Newcomer};
+use kvorum_proto::peer::{DiscoverReply, JoinReply, Newcomer, WitnessState};
 use kvorum_types::{Incarnation, LeaseId, MemberId};
 use kvorum_wal::WalStats;
 use tokio::sync::watch;
@@ -347,9 +348,16 @@ impl<E: Environment> Member<E> {
     }
 
     /// The voters of the newest membership that this member knows: one set, or two in a joint configuration. Each set
-    /// needs a majority of its own.
+    /// needs a majority of its own. The witness is left out.
     pub fn voters(&self) -> Vec<BTreeSet<MemberId>> {
-        self.inner.raft.voter_sets()
+        let mut sets = self.inner.raft.voter_sets();
+        sets.iter_mut().for_each(|voters| voters.retain(|id| *id != WITNESS));
+        sets
+    }
+
+    /// This member's view of the witness. None if it has no location for one, and its cluster has none.
+    pub fn witness(&self) -> Option<WitnessState> {
+        self.inner.health.own_witness_state()
     }
 
     /// The other members that currently answer this one.

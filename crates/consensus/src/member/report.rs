@@ -50,6 +50,7 @@ impl<E: Environment> Member<E> {
             node: placement.node,
             scale_error: self.inner.pilot.scale_error(),
             lacks_tls: self.inner.raft.peers.dialer.tls_mode() == TlsMode::Off,
+            witness: self.witness(),
             tls_wait: self.tls_wait(),
             is_leader: self.status().is_leader,
             committed_index: indexes.committed,

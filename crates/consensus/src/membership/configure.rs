@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use kvorum_machine as machine;
 use kvorum_policy::membership::configuration::{ConfigDiff, Step};
+use kvorum_policy::witness::WITNESS;
 use kvorum_proto::entry::{CommandKind, MemberPromote};
 use kvorum_types::MemberId;
 use openraft::entry::RaftPayload;
@@ -17,7 +18,7 @@ use tokio::sync::{Mutex, MutexGuard, Notify};
 
 use super::Changes;
 use crate::environment::Environment;
-use crate::peers::messages::{Membership, Node, Payload, StoredMembership};
+use crate::peers::messages::{Membership, Node, Payload, StoredMembership, membership};
 
 /// Wakes the task that changes the configuration, and serializes membership changes.
 #[derive(Default)]
@@ -97,7 +98,10 @@ impl<E: Environment> Changes<E> {
         let _turn = self.configure.lock().await;
         let Some(stored) = self.committed_config() else { return false };
         let within = self.raft.election_timeout();
-        let is_heard = |id| self.raft.is_heard(MemberId(id), within);
+        let is_heard = |id| match MemberId(id) {
+            WITNESS => self.holds_witness(),
+            id => self.raft.is_heard(id, within),
+        };
         let next = self.config_diff(&stored).step(is_heard, |id| self.keeps_up(id));
         let Some(step) = next else { return false };
         tracing::info!("{step}");
@@ -113,13 +117,19 @@ impl<E: Environment> Changes<E> {
 
     /// Compares a Raft configuration with the members.
     pub(super) fn config_diff(&self, stored: &StoredMembership) -> ConfigDiff {
+        let nodes = membership::members(stored.membership());
         ConfigDiff {
             me: self.raft.id.0,
             members: self.raft.member_facts(),
-            nodes: stored.nodes().map(|(id, node)| (*id, node.peer_urls.clone())).collect(),
+            nodes: nodes.map(|(id, node)| (*id, node.peer_urls.clone())).collect(),
             voters: stored.voter_ids().collect(),
             is_joint: stored.membership().get_joint_config().len() > 1,
+            witness_change: self.witness.change(membership::witness(stored.membership())),
         }
+    }
+
+    fn holds_witness(&self) -> bool {
+        self.raft.witness.stand_in() == Some(self.raft.id)
     }
 
     /// True for a member that can be counted on for a majority: it has all entries from an election timeout ago.
@@ -136,9 +146,13 @@ impl<E: Environment> Changes<E> {
             Step::Promote(id) if !self.keeps_up(id) => id,
             _ => return true,
         };
-        let others = stored.voter_ids().filter(|other| ![changed, diff.me].contains(other));
+        let others =
+            stored.voter_ids().filter(|other| ![changed, diff.me, WITNESS.0].contains(other));
         let answers = self.health.uptimes(&others.map(MemberId).collect::<Vec<_>>()).await;
-        let responds = |other| other == diff.me || answers.contains_key(&MemberId(other));
+        let responds = |other| match MemberId(other) {
+            WITNESS => self.holds_witness(),
+            other => self.raft.is_me(other) || answers.contains_key(&other),
+        };
         if diff.is_voter(changed) {
             diff.can_lose(changed, responds)
         } else {
@@ -176,6 +190,11 @@ impl<E: Environment> Changes<E> {
             }
             Step::Add(id, peer_urls) => nodes.entry(id).or_default().peer_urls = peer_urls,
             Step::Promote(id) => voters.extend([id]),
+            Step::AddWitness => {
+                let id = self.witness.proven.lock().take().ok_or("the witness was withdrawn")?;
+                nodes.entry(WITNESS.0).or_default().name = id.to_string();
+                voters.insert(WITNESS.0);
+            }
         }
         // One voter changes at most, so the new configuration needs no joint one before it.
         check_step(stored.membership(), &voters, &step);
@@ -184,6 +203,11 @@ impl<E: Environment> Changes<E> {
         let unchanged =
             Precondition::LastMembershipLogId { last_membership_log_id: *stored.log_id() };
         self.raft.openraft.append_membership(membership, Payload::blank(), [unchanged]).await?;
+        if step == Step::Remove(WITNESS.0)
+            && let Some(id) = membership::witness(stored.membership())
+        {
+            self.witness.discard(id);
+        }
         Ok(())
     }
 

@@ -9,7 +9,7 @@ use kvorum_types::MemberId;
 
 use super::Changes;
 use crate::environment::Environment;
-use crate::peers::messages::{codec, position};
+use crate::peers::messages::{codec, membership, position};
 
 /// The time limit for confirming the list with the leader and the peers: shorter than the joining member's timeout.
 const CONFIRM_TIME_MAX: Duration = Duration::from_secs(4);
@@ -54,7 +54,8 @@ impl<E: Environment> Changes<E> {
             return applied.iter().map(|member| self.to_wire(member)).collect();
         }
         let removed = self.raft.reader.removed();
-        let nodes = stored.nodes().filter(|(id, _)| !removed.contains(&MemberId(**id)));
+        let nodes = membership::members(stored.membership())
+            .filter(|(id, _)| !removed.contains(&MemberId(**id)));
         let member = |id: MemberId, peer_urls: &[String]| {
             let known = applied.iter().find(|member| member.id == id).cloned();
             known.unwrap_or(machine::Member {

@@ -9,9 +9,11 @@ mod following;
 pub(crate) mod forced_peers;
 pub(crate) mod reconfigure;
 pub(crate) mod removal;
+pub(crate) mod witness;
 
 use std::sync::Arc;
 
+use self::witness::WitnessTasks;
 use crate::elections::Elections;
 use crate::environment::Environment;
 use crate::health::Health;
@@ -30,5 +32,6 @@ pub(crate) struct Changes<E: Environment> {
     pub(crate) proposals: Arc<Proposals>,
     pub(crate) writer: Arc<Writer<E>>,
     pub(crate) elections: Arc<Elections<E>>,
+    pub(crate) witness: Arc<WitnessTasks<E>>,
     pub(crate) configure: Arc<Configure>,
 }

@@ -21,6 +21,7 @@ use std::time::Duration;
 use kvorum_disk::Disk;
 use kvorum_machine::Machine;
 use kvorum_policy::membership::exclusion::{self, Facts, Force, Verdict};
+use kvorum_policy::witness::WITNESS;
 use kvorum_types::MemberId;
 
 use super::Configure;
@@ -132,16 +133,21 @@ impl<E: Environment> Removal<E> {
         let now = self.raft.now();
         let refusing = refusals.peers(Refusal::RemovedByForce, now);
         forced.current.take_if(|_| refusing.is_empty());
+        // A holder is a quorum with fewer members, and may have the only copy of a write.
+        let holder = self.raft.witness_id().and(self.raft.witness.holder());
+        let mut voters = self.raft.voters();
+        voters.extend(holder.map(|_| WITNESS));
         let force = refusing.first().copied().map(|by| {
             let since = *forced.first.get_or_insert(now);
             let has_answered = |id: &MemberId| {
-                self.raft.is_me(*id) || self.health.peer_health.heard_at(*id) > Some(since)
+                let id = holder.filter(|_| *id == WITNESS).unwrap_or(*id);
+                self.raft.is_me(id) || self.health.peer_health.heard_at(id) > Some(since)
             };
-            let answered = self.raft.voters().into_iter().filter(has_answered).collect();
+            let answered = voters.iter().copied().filter(has_answered).collect();
             Force { by, age: now - *forced.current.get_or_insert(now), answered }
         });
         Facts {
-            voters: self.raft.voters(),
+            voters,
             split: refusals.peers(Refusal::Split, now),
             force,
             election_timeout: self.raft.election_timeout(),

@@ -16,7 +16,7 @@
 //!
 //! A vote survives a restart, so a restarted voter gives the same answer. Members that are not yet allowed to vote give
 //! no answer. No answer waits for a disk: a vote that is being saved counts as saved. Rounds may overlap: each has requests of
-//! its own.
+//! its own. The witness answers only to its holder: it can have voted for nobody else.
 //!
 //! # Reported syncs
 //!
@@ -40,6 +40,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kvorum_policy::witness::WITNESS;
 use kvorum_proto::peer;
 use kvorum_proto::peer::message::Body;
 use kvorum_types::{MemberId, Position};
@@ -49,8 +50,9 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::RaftMember;
+use super::witness::Tenure;
 use crate::environment::{Environment, Runtime};
-use crate::peers::messages::{Membership, TypeConfig, codec, position};
+use crate::peers::messages::{Membership, TypeConfig, codec, membership, position};
 
 /// Pause before a peer that did not answer is asked again.
 const RETRY_DELAY: Duration = Duration::from_millis(10);
@@ -182,6 +184,10 @@ impl<E: Environment> RaftMember<E> {
         for id in self.to_ask(&start) {
             E::spawn(self.clone().ask_to_confirm(answers_tx.clone(), id, start.term));
         }
+        if let Some(witness) = membership::witness(&start.membership) {
+            let tenure = Tenure { witness, term: start.term };
+            E::spawn(self.clone().confirm_for_witness(answers_tx.clone(), tenure));
+        }
         while !start.is_majority(|id| confirmed_by_id.get(&id) == Some(&true)) {
             if !start.is_majority(|id| confirmed_by_id.get(&id) != Some(&false)) {
                 return None;
@@ -226,7 +232,7 @@ impl<E: Environment> RaftMember<E> {
             let last = self.confirmations.last_by(start.term, id);
             last.is_none_or(|at| now.saturating_sub(at) >= self.election_timeout() / 8)
         };
-        let others = start.membership.nodes().map(|(id, _)| MemberId(*id));
+        let others = membership::members(&start.membership).map(|(id, _)| MemberId(*id));
         others.filter(|id| !self.is_me(*id) && (is_voter(*id) || is_due(*id))).collect()
     }
 
@@ -256,6 +262,16 @@ impl<E: Environment> RaftMember<E> {
             if answers.is_closed() {
                 return;
             }
+        }
+    }
+
+    /// Answers for the witness, if this leader holds it before the round ends.
+    async fn confirm_for_witness(self: Arc<Self>, answers: mpsc::Sender<Answer>, tenure: Tenure) {
+        let acquired = self.witness.hold.acquired(|held| held == tenure);
+        if let Select2::First(()) = E::select2(pin!(acquired), pin!(answers.closed())).await {
+            self.confirmations.record(tenure.term, WITNESS, self.now());
+            let answer = Answer { by: WITNESS, voted_term: tenure.term, synced_index: None };
+            drop(answers.send(answer).await);
         }
     }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use kvorum_machine::Member;
 use kvorum_policy::membership as policy;
+use kvorum_policy::witness::WITNESS;
 use kvorum_proto::peer::greeting::Refusal;
 use kvorum_proto::peer::message::Body;
 use kvorum_types::{MemberId, Position};
@@ -81,9 +82,22 @@ impl<E: Environment> RaftMember<E> {
         self.reader.members().iter().map(facts).collect()
     }
 
-    /// True if the voters for which `counts` holds are a majority, in both halves of a joint configuration.
+    /// True if the voters for which `counts` holds are a majority, in both halves of a joint configuration. The witness counts
+    /// with its holder.
     pub(crate) fn is_quorum(&self, counts: impl Fn(MemberId) -> bool) -> bool {
-        self.voter_sets().iter().all(|voters| policy::is_quorum(voters, &counts))
+        let counts = |voter| self.member_for(voter).is_some_and(&counts);
+        self.voter_sets().iter().all(|voters| policy::is_quorum(voters, counts))
+    }
+
+    /// Like [`Self::is_quorum`], without the witness's vote.
+    pub(crate) fn is_quorum_of_members(&self, counts: impl Fn(MemberId) -> bool) -> bool {
+        let counts = |voter| voter != WITNESS && counts(voter);
+        self.voter_sets().iter().all(|voters| policy::is_quorum(voters, counts))
+    }
+
+    /// The member that takes a voter's entries: itself, or the witness's holder.
+    pub(crate) fn member_for(&self, voter: MemberId) -> Option<MemberId> {
+        if voter == WITNESS { self.witness.stand_in() } else { Some(voter) }
     }
 
     /// Starts a task that is dropped when the member stops.

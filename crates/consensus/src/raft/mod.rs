@@ -10,6 +10,7 @@ mod progress;
 mod status;
 mod sync_reports;
 mod view;
+pub(crate) mod witness;
 
 use std::sync::Arc;
 
@@ -19,6 +20,7 @@ use kvorum_wal::Log;
 use tokio::sync::watch;
 
 use self::adapters::SoleMember;
+use self::witness::Witness;
 use crate::environment::{Environment, Settings, Stop};
 use crate::peers::{OwnHistory, Peers};
 
@@ -47,6 +49,7 @@ pub(crate) struct RaftMember<E: Environment> {
     pub(crate) sync_reports: Arc<SyncReports>,
     pub(crate) withdrawn_report: WithdrawnReport,
     pub(crate) progress: Progress,
+    pub(crate) witness: Arc<Witness>,
     pub(crate) stop: Arc<Stop>,
     /// True once this member answers leaders and candidates. A member with an unused log waits until its peers have
     /// recorded this start as its first: otherwise it might contradict a vote or an acknowledgement that it has lost

@@ -130,7 +130,8 @@ impl<E: Environment> RaftMember<E> {
         if !followers.iter().all(|id| self.keeps_up(*id, self.report_lag_max())) {
             followers.clear();
         }
-        followers.retain(|follower| self.is_quorum(|id| id == *follower || self.is_me(id)));
+        followers
+            .retain(|follower| self.is_quorum_of_members(|id| id == *follower || self.is_me(id)));
         self.sync_reports.set_recipients(followers.into_iter().collect());
     }
 

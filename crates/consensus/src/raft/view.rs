@@ -3,14 +3,16 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use kvorum_policy::witness::WITNESS;
 use kvorum_types::{MemberId, Position};
+use kvorum_witness::WitnessId;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{Raft, ServerState};
 
 use super::RaftMember;
 use super::adapters::StateMachine;
 use crate::environment::Environment;
-use crate::peers::messages::{LogId, StoredMembership, TypeConfig, position};
+use crate::peers::messages::{LogId, StoredMembership, TypeConfig, membership, position};
 
 /// The openraft instance of a member.
 pub(crate) type OpenRaft<R> = Raft<TypeConfig<R>, StateMachine>;
@@ -85,15 +87,20 @@ impl<E: Environment> RaftMember<E> {
 
     /// The voters and learners of the newest membership, in order.
     pub(crate) fn nodes(&self) -> Vec<MemberId> {
-        self.membership().nodes().map(|(id, _)| MemberId(*id)).collect()
+        membership::members(self.membership().membership()).map(|(id, _)| MemberId(*id)).collect()
     }
 
     /// The voters of the newest membership, in order.
     pub(crate) fn voters(&self) -> Vec<MemberId> {
-        self.membership().voter_ids().map(MemberId).collect()
+        membership::voters(self.membership().membership()).collect()
     }
 
-    /// The voters of the newest membership: one set, or two in a joint configuration.
+    /// The witness of the newest membership.
+    pub(crate) fn witness_id(&self) -> Option<WitnessId> {
+        membership::witness(self.membership().membership())
+    }
+
+    /// The voters of the newest membership, with the witness: one set, or two in a joint configuration.
     pub(crate) fn voter_sets(&self) -> Vec<BTreeSet<MemberId>> {
         let membership = self.membership();
         let configs = membership.membership().get_joint_config().iter();
@@ -127,7 +134,11 @@ impl<E: Environment> RaftMember<E> {
     pub(crate) fn matched_by_others(&self) -> Vec<(MemberId, Option<u64>)> {
         let metrics = self.openraft.data_metrics();
         let metrics = metrics.borrow_watched();
-        let others = metrics.replication.iter().flatten().filter(|(id, _)| **id != self.id.0);
+        let others = metrics
+            .replication
+            .iter()
+            .flatten()
+            .filter(|(id, _)| ![self.id.0, WITNESS.0].contains(id));
         let index = |matched: &Option<LogId>| matched.as_ref().map(|matched| matched.index);
         others.map(|(id, matched)| (MemberId(*id), index(matched))).collect()
     }

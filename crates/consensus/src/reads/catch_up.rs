@@ -86,6 +86,7 @@ impl<E: Environment> ReadIndex<E> {
         while self.awaits_vote() {
             E::sleep(RETRY_DELAY).await;
         }
+        health.wait_for_witness_release().await;
         // The leader's id is published shortly after the leader answers. Many clients ask for it first, so wait for it
         // too, unless the leader is lost meanwhile.
         let mut leadership = self.raft.leadership.watch();

@@ -10,8 +10,9 @@ use kvorum_types::{MemberId, Position};
 
 use super::Rank;
 use crate::quorum::is_quorum;
+use crate::witness::WITNESS;
 
-/// A voter that has lost the leader.
+/// A voter that has lost the leader, or the witness if it would vote. That one never stands.
 #[derive(Clone, Copy, Debug)]
 pub struct Elector {
     /// Its id.
@@ -44,7 +45,7 @@ pub fn decide(
         return Action::AwaitQuorum;
     }
     // The log comes first, because no voter elects a candidate that is behind it.
-    let untried = electors.iter().filter(|it| !failed.contains(&it.id));
+    let untried = electors.iter().filter(|it| it.id != WITNESS && !failed.contains(&it.id));
     let best = untried.max_by_key(|it| (it.last, it.rank, Reverse(it.id)));
     best.map_or(Action::StartOver, |it| Action::Nominate(it.id))
 }

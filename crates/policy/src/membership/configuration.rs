@@ -13,8 +13,10 @@
 //!  member, new peer URLs       old peer URLs            update the URLs
 //!  voter, started, keeps up    learner                  promote to voter
 //!  voter, its vote is due      learner                  promote to voter
+//!  an odd number of voters     the witness              remove the witness; also if its record is lost
 //!  removed                     voter or learner         remove
 //!  removed, is this leader     voter                    transfer the leadership; the next leader removes it
+//!  an even number of voters    the same voters          add the witness, if its location is proven
 //! ```
 //!
 //! # Why it is safe
@@ -53,6 +55,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use super::Member;
+use crate::witness::{self, WITNESS};
 
 /// One step that brings openraft's configuration closer to the members. Its text says what the leader is doing.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -69,12 +72,27 @@ pub enum Step {
     Promote(u64),
     /// Hands over, so that the next leader can remove this one.
     TransferLeadership,
+    /// Adds the witness with its vote. The quorum stays as large as it is.
+    AddWitness,
+}
+
+/// A change that the witness's location asks for.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum WitnessChange {
+    /// All voters can use a new record.
+    Add,
+    /// The record is lost, or no voter has a location any more.
+    Remove,
 }
 
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Step::Finish => write!(f, "finishing a change of the Raft configuration"),
+            Step::AddWitness => write!(f, "adding the witness to the Raft configuration"),
+            Step::Remove(id) if *id == WITNESS.0 => {
+                write!(f, "removing the witness from the Raft configuration")
+            }
             Step::Remove(id) => write!(f, "removing member {id:x} from the Raft configuration"),
             Step::Add(id, _) => {
                 write!(f, "adding member {id:x} to the Raft configuration as a learner")
@@ -99,12 +117,14 @@ pub struct ConfigDiff {
     pub me: u64,
     /// The members.
     pub members: Vec<Member>,
-    /// The peer URLs of the configuration's voters and learners.
+    /// The peer URLs of the configuration's voters and learners, without the witness.
     pub nodes: BTreeMap<u64, Vec<String>>,
-    /// The configuration's voters.
+    /// The configuration's voters. The witness is among them, and responds only while this leader holds it.
     pub voters: BTreeSet<u64>,
     /// True for a joint configuration. Its `voters` are those of both halves.
     pub is_joint: bool,
+    /// None if the number of voters alone decides about the witness.
+    pub witness_change: Option<WitnessChange>,
 }
 
 impl ConfigDiff {
@@ -137,7 +157,9 @@ impl ConfigDiff {
 
     /// True if one of the waiting voters is to get its vote whether it keeps up or not.
     pub fn is_vote_due(&self) -> bool {
-        let staying = self.voters.iter().copied().filter(|id| self.member(*id).is_some()).count();
+        let stays =
+            |id: &u64| self.member(*id).is_some() || (*id == WITNESS.0 && self.wants_witness());
+        let staying = self.voters.iter().copied().filter(stays).count();
         match self.waiting_voters().count() {
             0 => false,
             1 => staying.is_multiple_of(2),
@@ -147,7 +169,7 @@ impl ConfigDiff {
 
     /// True if a removed member still has a vote.
     pub fn has_removed_voter(&self) -> bool {
-        self.voters.iter().copied().any(|id| self.member(id).is_none())
+        self.voters.iter().copied().any(|id| id != WITNESS.0 && self.member(id).is_none())
     }
 
     /// The next step that can be taken now, if any.
@@ -167,8 +189,25 @@ impl ConfigDiff {
         let gone = removed().find(|id| !is_heard(*id) || self.is_displaced(*id)).map(Step::Remove);
         let vote = || self.to_promote(&is_heard, &keeps_up).map(Step::Promote);
         let drop = || removed().next().map(Step::Remove);
-        let step = gone.or_else(|| self.to_add_or_update()).or_else(vote).or_else(drop);
+        let step = gone.or_else(|| self.to_add_or_update()).or_else(vote);
+        let step = step.or_else(|| self.witness_step(&is_heard)).or_else(drop);
         step.or_else(|| self.must_transfer().then_some(Step::TransferLeadership))
+    }
+
+    fn wants_witness(&self) -> bool {
+        let voter_count = self.members.iter().filter(|member| !member.is_learner).count();
+        witness::is_useful(voter_count) && self.witness_change != Some(WitnessChange::Remove)
+    }
+
+    fn witness_step(&self, is_heard: impl Fn(u64) -> bool) -> Option<Step> {
+        if self.is_voter(WITNESS.0) {
+            let goes = !self.wants_witness() && self.can_lose(WITNESS.0, is_heard);
+            return goes.then_some(Step::Remove(WITNESS.0));
+        }
+        let is_settled = self.waiting_voters().next().is_none() && !self.has_removed_voter();
+        let is_proven = self.witness_change == Some(WitnessChange::Add);
+        let comes = is_settled && is_proven && self.wants_witness() && self.can_gain(is_heard);
+        comes.then_some(Step::AddWitness)
     }
 
     /// Other nodes in openraft's configuration that are no longer members. Never includes the last voter.
@@ -214,7 +253,7 @@ impl ConfigDiff {
     }
 
     fn must_transfer(&self) -> bool {
-        let others = self.voters.iter().copied().any(|id| id != self.me);
+        let others = self.voters.iter().copied().any(|id| ![self.me, WITNESS.0].contains(&id));
         others && self.is_voter(self.me) && self.member(self.me).is_none()
     }
 }
@@ -226,14 +265,24 @@ mod tests {
 
     use super::*;
 
+    const W: u64 = WITNESS.0;
+
     fn url(id: u64) -> Vec<String> {
         vec![format!("http://{id}")]
     }
 
     fn membership(voters: &[u64], learners: &[u64]) -> ConfigDiff {
-        let nodes = voters.iter().chain(learners).map(|id| (*id, url(*id))).collect();
+        let nodes = voters.iter().chain(learners).filter(|id| **id != W);
+        let nodes = nodes.map(|id| (*id, url(*id))).collect();
         let voters = voters.iter().copied().collect();
-        ConfigDiff { me: 1, members: Vec::new(), nodes, voters, is_joint: false }
+        ConfigDiff {
+            me: 1,
+            members: Vec::new(),
+            nodes,
+            voters,
+            is_joint: false,
+            witness_change: None,
+        }
     }
 
     fn members(voters: &[u64], learners: &[u64]) -> Vec<Member> {
@@ -350,6 +399,41 @@ mod tests {
         let mut wanted = members(&[1], &[2]);
         wanted[1].peer_urls = url(7);
         assert_eq!(step(&membership(&[1], &[2]), &wanted, &[]), Some(Step::UpdateUrls(2, url(7))));
+    }
+
+    #[test]
+    fn a_proven_witness_joins_an_even_number_of_voters_that_respond() {
+        let adds = |voters: &[u64], silent: &[u64]| {
+            let witness_change = Some(WitnessChange::Add);
+            let is = ConfigDiff { witness_change, ..membership(voters, &[]) };
+            step(&is, &members(voters, &[]), silent) == Some(Step::AddWitness)
+        };
+        assert!(adds(&[1, 2], &[]) && adds(&[1, 2, 3, 4], &[]));
+        assert!(!adds(&[1], &[]) && !adds(&[1, 2, 3], &[]) && !adds(&[1, 2], &[2]));
+    }
+
+    #[test]
+    fn a_lost_witness_goes_only_while_the_members_are_a_quorum() {
+        let witness_change = Some(WitnessChange::Remove);
+        let is = ConfigDiff { witness_change, ..membership(&[1, 2, W], &[]) };
+        assert_eq!(step(&is, &members(&[1, 2], &[]), &[W]), Some(Step::Remove(W)));
+        assert_eq!(step(&is, &members(&[1, 2], &[]), &[2]), None);
+    }
+
+    #[test]
+    fn the_witness_goes_before_a_voter_that_responds_and_after_one_that_does_not() {
+        let (wanted, is) = (members(&[1], &[]), membership(&[1, 2, W], &[]));
+        assert_eq!(step(&is, &wanted, &[W]), Some(Step::Remove(W)));
+        assert_eq!(step(&is, &wanted, &[2]), Some(Step::Remove(2)));
+        assert_eq!(step(&membership(&[1, W], &[]), &wanted, &[]), Some(Step::Remove(W)));
+    }
+
+    #[test]
+    fn the_witness_stays_through_a_replacement() {
+        let wanted = members(&[1, 3], &[]);
+        assert_eq!(step(&membership(&[1, 2, W], &[]), &wanted, &[2, 3]), Some(Step::Remove(2)));
+        assert_eq!(step(&membership(&[1, W], &[3]), &wanted, &[3]), Some(Step::Promote(3)));
+        assert_eq!(step(&membership(&[1, 3, W], &[]), &wanted, &[W]), None);
     }
 
     #[test]

@@ -92,6 +92,42 @@ pub struct Report {
     /// The password in its `--root-password-file` is not root's.
     #[prost(bool, tag = "31")]
     pub root_password_differs: bool,
+    #[prost(message, optional, tag = "32")]
+    pub witness: ::core::option::Option<WitnessState>,
+}
+/// A member's view of the witness. Absent if it has no `--witness-url`, and its configuration has no witness.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WitnessState {
+    /// It has `--witness-url`.
+    #[prost(bool, tag = "1")]
+    pub has_location: bool,
+    /// The newest configuration in its log has a witness.
+    #[prost(bool, tag = "2")]
+    pub has_vote: bool,
+    /// The record that it has used last, or 0, and the newest state of it that any member has seen.
+    #[prost(fixed64, tag = "3")]
+    pub id: u64,
+    #[prost(uint64, tag = "4")]
+    pub counter: u64,
+    #[prost(fixed64, optional, tag = "5")]
+    pub holder: ::core::option::Option<u64>,
+    /// It is the holder, and commits entries without a quorum of members.
+    #[prost(bool, tag = "6")]
+    pub is_acknowledging: bool,
+    /// It has written the record in this run, and has met no fault since.
+    #[prost(bool, tag = "7")]
+    pub is_usable: bool,
+    /// The record has gone back, and must be replaced.
+    #[prost(bool, tag = "8")]
+    pub is_reverted: bool,
+    #[prost(string, optional, tag = "9")]
+    pub fault: ::core::option::Option<::prost::alloc::string::String>,
+    /// The location's last answer would have been too late for a vote.
+    #[prost(bool, tag = "10")]
+    pub is_slow: bool,
+    /// Its requests to the location in this run.
+    #[prost(uint64, tag = "11")]
+    pub request_count: u64,
 }
 /// A member's part in Raft.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -822,7 +858,8 @@ pub struct Node {
     pub id: u64,
     #[prost(string, repeated, tag = "2")]
     pub peer_urls: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The member's name when the cluster was created; empty for members added later.
+    /// The member's name when the cluster was created; empty for members added later. For the witness, whose id has all bits
+    /// set, the id of its record.
     #[prost(string, tag = "3")]
     pub name: ::prost::alloc::string::String,
 }
@@ -1167,6 +1204,8 @@ pub struct ProbeReply {
     /// The replying member has no TLS files for peers, so it cannot call an `https` URL.
     #[prost(bool, tag = "30")]
     pub lacks_tls: bool,
+    #[prost(message, optional, tag = "31")]
+    pub witness: ::core::option::Option<WitnessState>,
 }
 /// How well a member is suited to lead.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

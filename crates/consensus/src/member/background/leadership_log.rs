@@ -46,7 +46,10 @@ impl LeadershipLog {
         let (None, Some(caught_up_at)) = (self.outage_since, self.caught_up_at) else { return };
         let voters = raft.voters();
         let unresponsive = unresponsive(raft, health, &voters, caught_up_at, now);
-        if voters.len() - unresponsive.len() > voters.len() / 2 {
+        // The witness has a warning of its own, which names the member that is needed.
+        let voter_count = voters.len()
+            + usize::from(raft.witness_id().is_some() && raft.settings.witness.is_some());
+        if voter_count - unresponsive.len() > voter_count / 2 {
             return;
         }
         self.outage_since = Some(now);

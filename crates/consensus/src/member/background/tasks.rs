@@ -48,6 +48,7 @@ pub(crate) fn spawn_all<E: Environment>(
     raft.spawn(leases.clone().run_jobs());
     raft.spawn(changes.clone().run());
     pilot.spawn(transfers.clone());
+    changes.witness.spawn(transfers.clone());
     raft.spawn(health.clone().run_probes());
     let removal = Removal {
         raft: raft.clone(),

@@ -11,6 +11,7 @@ use kvorum_machine::{Layout, old_layout};
 
 use crate::membership::admission::old_copy;
 use crate::membership::autopilot::known_urls;
+use crate::membership::witness::seen_file;
 use crate::membership::{forced_peers, removal};
 use crate::snapshots::replace;
 
@@ -45,6 +46,7 @@ const SMALL_FILES: &[&str] = &[
     replace::LAST_MEMBERS,
     old_copy::FILE,
     known_urls::FILE,
+    seen_file::FILE,
     WAL_LOCATION,
     HOLDERS,
     UNUSABLE,

@@ -15,6 +15,7 @@ use crate::member::components::{Components, Notifiers};
 use crate::membership::Changes;
 use crate::membership::autopilot::Pilot;
 use crate::membership::autopilot::known_urls::KnownUrls;
+use crate::membership::witness::{WitnessTasks, seen_file};
 use crate::raft::RaftMember;
 use crate::reads::{ReadIndex, Reads};
 use crate::snapshots::{Retention, Snapshots, replace};
@@ -66,6 +67,7 @@ pub(super) fn assemble<E: Environment>(
         proposals: proposals.clone(),
         writer: writer.clone(),
         elections: elections.clone(),
+        witness: witness_tasks(&writer, setup.file(seen_file::FILE)),
         configure: Arc::default(),
     });
     let pilot = Arc::new(Pilot {
@@ -127,6 +129,20 @@ fn health<E: Environment>(
         deployments: Deployments::new(raft.settings.autopilot.as_ref().map(|it| it.voters)),
         starts: parts.starts.clone(),
         observers: parts.transfers.observers.clone(),
+    })
+}
+
+fn witness_tasks<E: Environment>(
+    writer: &Arc<Writer<E>>,
+    seen_file: SmallFile,
+) -> Arc<WitnessTasks<E>> {
+    Arc::new(WitnessTasks {
+        raft: writer.raft.clone(),
+        health: writer.health.clone(),
+        writer: writer.clone(),
+        seen_file,
+        proven: Default::default(),
+        lost: Default::default(),
     })
 }
 

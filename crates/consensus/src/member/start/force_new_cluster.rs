@@ -20,6 +20,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kvorum_machine::Machine;
+use kvorum_policy::witness::WITNESS;
 use kvorum_proto::entry::{CommandKind, MemberAdd, MemberRemove};
 use kvorum_types::{Incarnation, MemberId, Position};
 use kvorum_wal::{Log, LogEntry, Vote};
@@ -55,8 +56,7 @@ pub(super) async fn make_only_member(
     let KnownMembers { membership, others } =
         known_members(settings.id, machine, log, startup).await?;
     let me = settings.id.0;
-    let votes = membership.voter_ids().any(|voter| voter == me);
-    if others.is_empty() && votes {
+    if others.is_empty() && membership.voter_ids().eq([me]) {
         return Ok(None);
     }
     tracing::warn!(
@@ -186,6 +186,7 @@ async fn known_members(
     replay::scan(log, replay::next_index(machine), startup, visit).await?;
     others.extend(newest.nodes().map(|(id, _)| MemberId(*id)));
     others.remove(&me);
+    others.remove(&WITNESS);
     if is_removed {
         return Err(StartError::Removed);
     }

@@ -12,12 +12,14 @@ use super::assembly::Parts;
 use super::replay;
 use super::startup_workers::StartupWorkers;
 use crate::environment::{Environment, MemberSetup, Settings, StartError, disk_error};
+use crate::membership::witness::seen_file;
 use crate::peers::list_file::PeerList;
 use crate::peers::messages::{Entry, Payload, vote_from_log};
 use crate::peers::{Addresses, Greeter, OwnHistory, Peers};
 use crate::raft::adapters::{
     AppliedIndex, LogStore, NetworkFactory, PurgeLimit, SoleMember, StateMachine,
 };
+use crate::raft::witness::Witness;
 use crate::raft::{
     Confirmations, LeadershipTracker, Progress, RaftMember, SyncReports, WithdrawnReport,
 };
@@ -51,6 +53,7 @@ pub(super) async fn build_raft<E: Environment>(
     // A run leads in a term once at most, so its id tells that leadership from any other.
     log_store.record_leaderships(parts.run_id, history.clone());
     let sync_reports = Arc::new(SyncReports::new(log_store.events.clone()));
+    let witness = Arc::new(witness(setup, parts)?);
     let network = NetworkFactory {
         peers: peers.clone(),
         transfers: transfers.clone(),
@@ -58,6 +61,7 @@ pub(super) async fn build_raft<E: Environment>(
         silence_max: timeout,
         compress_bytes_min: settings.append_compression_bytes,
         sync_reports: sync_reports.clone(),
+        witness: witness.clone(),
     };
 
     let state = StateMachine::new(applier.clone(), checkpoints, sole.clone(), machine);
@@ -81,9 +85,19 @@ pub(super) async fn build_raft<E: Environment>(
         sync_reports,
         withdrawn_report: WithdrawnReport::default(),
         progress: Progress::default(),
+        witness,
         stop: stop.clone(),
         admitted: watch::Sender::new(false),
     })
+}
+
+fn witness<T>(setup: &MemberSetup<T>, parts: &Parts) -> Result<Witness, StartError> {
+    let witness = Witness::new(&setup.settings, parts.run_id, parts.transfers.clock.clone());
+    if setup.settings.witness.is_some() {
+        let seen = seen_file::load(&setup.file(seen_file::FILE)).map_err(disk_error)?;
+        witness.knowledge.lock().seen = seen;
+    }
+    Ok(witness)
 }
 
 fn log_store(parts: &Parts, sole: Arc<SoleMember>, machine: &Machine) -> LogStore {

@@ -147,7 +147,7 @@ async fn fetch_from_any<E: Environment>(
 }
 
 fn add_addresses(membership: &Membership, addresses: &Addresses) {
-    for (id, node) in membership.nodes() {
+    for (id, node) in membership::members(membership) {
         addresses.set_fallback(MemberId(*id), &node.peer_urls);
     }
 }

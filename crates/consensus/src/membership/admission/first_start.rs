@@ -100,7 +100,7 @@ impl<E: Environment> StartCheck<E> {
             return None;
         }
         // The operator's list may lack members that have joined since.
-        for (id, node) in newest_membership(&replies).iter().flat_map(Membership::nodes) {
+        for (id, node) in newest_membership(&replies).iter().flat_map(membership::members) {
             self.peers.addresses.add_fallback(MemberId(*id), &node.peer_urls);
         }
         Some(replies)
@@ -118,7 +118,7 @@ impl<E: Environment> StartCheck<E> {
     fn is_quorum(&self, replies: &Replies, counts: impl Fn(&peer::ProbeReply) -> bool) -> bool {
         let settings = &self.raft.settings;
         let mut voters: BTreeSet<MemberId> = match newest_membership(replies) {
-            Some(membership) => membership.voter_ids().map(MemberId).collect(),
+            Some(membership) => membership::voters(&membership).collect(),
             None if settings.initialise && !self.later_members().is_empty() => return false,
             None if settings.initialise => {
                 settings.initial_members.iter().map(|it| it.id).collect()

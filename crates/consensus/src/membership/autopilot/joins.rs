@@ -18,6 +18,7 @@ use tokio::sync::oneshot;
 use super::Pilot;
 use crate::environment::{Autopilot, Decision, Environment, Settings};
 use crate::membership::MemberChange;
+use crate::peers::messages::membership;
 
 impl<E: Environment> Pilot<E> {
     /// The decision runs in its own task, so it survives a cancelled request. The newcomer's retry finds the result.
@@ -108,7 +109,8 @@ impl<E: Environment> Pilot<E> {
         if !applied.is_empty() {
             (applied.iter().map(|it| node(it.id.0, &it.name, &it.peer_urls)).collect(), false)
         } else if let Some(at) = stored.log_id() {
-            let nodes = stored.nodes().map(|(id, it)| node(*id, &it.name, &it.peer_urls));
+            let nodes = membership::members(stored.membership())
+                .map(|(id, it)| node(*id, &it.name, &it.peer_urls));
             (nodes.collect(), at.index == 0)
         } else {
             let nodes = initial_members.iter().map(|it| node(it.id.0, &it.name, &it.peer_urls));

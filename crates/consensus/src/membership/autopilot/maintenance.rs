@@ -11,6 +11,7 @@ use kvorum_policy::membership::maintenance::{Action, Facts, Listed, decide};
 use kvorum_policy::membership::placement::{Spare, best_spare};
 use kvorum_policy::membership::scale_down::Step;
 use kvorum_policy::membership::{Downtime, voter_count};
+use kvorum_policy::witness::WITNESS;
 use kvorum_types::MemberId;
 
 use super::Pilot;
@@ -54,7 +55,8 @@ impl<E: Environment> Pilot<E> {
 
     /// True if this member leads, and every earlier change counts for the quorum.
     fn is_settled(&self, members: &[Member]) -> bool {
-        let is_listed = |id: u64| members.iter().any(|member| member.id == MemberId(id));
+        let is_listed =
+            |id: u64| id == WITNESS.0 || members.iter().any(|member| member.id == MemberId(id));
         self.raft.leads()
             && self.changes.committed_config().is_some_and(|it| it.voter_ids().all(is_listed))
     }

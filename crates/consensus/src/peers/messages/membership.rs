@@ -5,8 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use kvorum_machine::MemberSeed;
+use kvorum_policy::witness::WITNESS;
 use kvorum_proto::peer;
 use kvorum_types::MemberId;
+use kvorum_witness::WitnessId;
 use prost::Message;
 
 use super::types::{Membership, Node};
@@ -39,7 +41,8 @@ pub(crate) fn encode(membership: &Membership) -> Bytes {
 
 pub(crate) fn decode(bytes: Bytes) -> Result<Membership, MembershipError> {
     let decoded = peer::Membership::decode(bytes)?;
-    if decoded.configs.is_empty() || decoded.configs.iter().any(|config| config.ids.is_empty()) {
+    let lacks_members = |config: &peer::Voters| config.ids.iter().all(|id| *id == WITNESS.0);
+    if decoded.configs.is_empty() || decoded.configs.iter().any(lacks_members) {
         return Err(MembershipError::NoVoters);
     }
     let configs = decoded.configs.into_iter().map(|it| BTreeSet::from_iter(it.ids)).collect();
@@ -54,11 +57,25 @@ pub(crate) fn initial_nodes(members: &[InitialMember]) -> BTreeMap<u64, Node> {
     members.iter().map(|member| (member.id.0, node(member))).collect()
 }
 
+/// The voters and learners, without the witness.
+pub(crate) fn members(membership: &Membership) -> impl Iterator<Item = (&u64, &Node)> {
+    membership.nodes().filter(|(id, _)| **id != WITNESS.0)
+}
+
+/// The voters, without the witness.
+pub(crate) fn voters(membership: &Membership) -> impl Iterator<Item = MemberId> {
+    membership.voter_ids().map(MemberId).filter(|id| *id != WITNESS)
+}
+
+/// The id of the witness's record, if there is a witness.
+pub(crate) fn witness(membership: &Membership) -> Option<WitnessId> {
+    WitnessId::parse(&membership.get_node(&WITNESS.0)?.name)
+}
+
 /// The members in the state machine's form: everyone who is not a voter is marked as a learner.
 pub(crate) fn seeds(membership: &Membership) -> Vec<MemberSeed> {
     let voters = membership.voter_ids().collect::<BTreeSet<u64>>();
-    membership
-        .nodes()
+    members(membership)
         .map(|(id, node)| MemberSeed {
             id: MemberId(*id),
             name: node.name.clone(),

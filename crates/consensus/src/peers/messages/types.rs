@@ -106,7 +106,7 @@ impl<R> Ord for TypeConfig<R> {
 pub(crate) struct Node {
     /// The URLs at which other members reach it.
     pub(crate) peer_urls: Vec<String>,
-    /// The member's name when the cluster was formed; empty if it joined later.
+    /// The member's name when the cluster was formed; empty if it joined later. For the witness, the id of its record.
     pub(crate) name: String,
 }
 

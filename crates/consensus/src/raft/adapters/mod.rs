@@ -9,6 +9,7 @@ mod sole_member;
 mod state_machine;
 #[cfg(test)]
 mod storage_suite;
+mod witness;
 
 pub(crate) use self::log::{AppliedIndex, LogStore, PurgeLimit, entry_from_log, read_entries};
 pub(crate) use self::network::{Network, NetworkFactory};

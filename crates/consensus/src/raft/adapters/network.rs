@@ -1,7 +1,7 @@
 //! Raft's network layer: sends appends, votes, heartbeats, leadership transfers and snapshots to peers.
 //!
 //! Log entries have a connection of their own (`append_session`). Votes, heartbeats and transfers are calls on the peer's
-//! control connection.
+//! control connection. Messages to the witness are answered here (`witness`).
 
 use std::future::Future;
 use std::io;
@@ -9,9 +9,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{self, Stream, StreamExt};
+use kvorum_policy::witness::WITNESS;
 use kvorum_proto::peer;
 use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
+use kvorum_witness::WitnessId;
 use openraft::async_runtime::Select2;
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
@@ -25,12 +27,14 @@ use openraft::raft::{
 use parking_lot::Mutex;
 
 use super::append_session::{AppendLink, Session};
-use super::results::{Appended, append_result, call_error, codec_error, lost};
+use super::results::{Appended, Voted, append_result, call_error, codec_error, lost};
 use super::state_machine::RaftSnapshot;
+use super::witness::WitnessLink;
 use crate::environment::{Channel, Direction, Heartbeat, Runtime, Transport};
-use crate::peers::messages::{Node, TypeConfig, Vote, codec};
+use crate::peers::messages::{Node, TypeConfig, Vote, codec, position};
 use crate::peers::{Peer, Peers};
 use crate::raft::SyncReports;
+use crate::raft::witness::Witness;
 use crate::storage::snapshot_send::{self, Source};
 use crate::storage::{ApplierHandle, SnapshotData, Transfers};
 
@@ -44,14 +48,24 @@ pub(crate) struct NetworkFactory<T: Transport> {
     /// The length from which on an entry is compressed, in bytes. None: entries are not compressed.
     pub(crate) compress_bytes_min: Option<usize>,
     pub(crate) sync_reports: Arc<SyncReports>,
+    pub(crate) witness: Arc<Witness>,
 }
 
-/// Raft's connection to one peer, for either entries or heartbeats.
+/// Raft's connection to one voter or learner, for either entries or heartbeats.
 pub(crate) struct Network<T: Transport> {
+    purpose: Purpose,
+    link: Link<T>,
+}
+
+enum Link<T: Transport> {
+    Peer(Box<PeerLink<T>>),
+    Witness(WitnessLink),
+}
+
+struct PeerLink<T: Transport> {
     to: MemberId,
     factory: Arc<NetworkFactory<T>>,
     peer: Arc<Peer<T>>,
-    purpose: Purpose,
     appends: AppendLink<T>,
 }
 
@@ -76,6 +90,14 @@ impl<R: Runtime, T: Transport> RaftNetworkFactory<TypeConfig<R>> for Arc<Network
 impl<T: Transport> NetworkFactory<T> {
     fn make(self: &Arc<Self>, target: u64, node: &Node, purpose: Purpose) -> Network<T> {
         let to = MemberId(target);
+        if to == WITNESS {
+            let link = WitnessLink {
+                id: WitnessId::parse(&node.name).unwrap_or_default(),
+                witness: self.witness.clone(),
+                log_events: self.sync_reports.log_events.clone(),
+            };
+            return Network { purpose, link: Link::Witness(link) };
+        }
         self.peers.addresses.set_fallback(to, &node.peer_urls);
         let peer = self.peers.get(to);
         let appends = AppendLink {
@@ -88,11 +110,12 @@ impl<T: Transport> NetworkFactory<T> {
             pipe: Mutex::new(None),
             next_id: 0,
         };
-        Network { to, factory: self.clone(), peer, purpose, appends }
+        let link = PeerLink { to, factory: self.clone(), peer, appends };
+        Network { purpose, link: Link::Peer(Box::new(link)) }
     }
 }
 
-impl<T: Transport> Network<T> {
+impl<T: Transport> PeerLink<T> {
     async fn heartbeat<R: Runtime>(
         &self,
         request: AppendEntriesRequest<TypeConfig<R>>,
@@ -117,8 +140,6 @@ impl<T: Transport> Network<T> {
     }
 }
 
-type Voted<R> = Result<VoteResponse<TypeConfig<R>>, RPCError<TypeConfig<R>>>;
-
 impl<R: Runtime, T: Transport> NetStreamAppend<TypeConfig<R>> for Network<T> {
     fn stream_append<'s, S>(
         &'s mut self,
@@ -128,17 +149,21 @@ impl<R: Runtime, T: Transport> NetStreamAppend<TypeConfig<R>> for Network<T> {
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig<R>>> + Send + Unpin + 'static,
     {
-        let stream: BoxStream<'s, Appended<R>> = match self.purpose {
-            Purpose::Entries => {
-                let session = Session::new(&mut self.appends, input);
+        let stream: BoxStream<'s, Appended<R>> = match (&mut self.link, self.purpose) {
+            (Link::Witness(link), Purpose::Entries) => link.append(input),
+            (Link::Witness(link), Purpose::Heartbeats) => {
+                Box::pin(input.map(|request| link.heartbeat(&request)))
+            }
+            (Link::Peer(link), Purpose::Entries) => {
+                let session = Session::new(&mut link.appends, input);
                 Box::pin(stream::unfold(session, async |mut session| {
                     session.next().await.map(|result| (result, session))
                 }))
             }
-            Purpose::Heartbeats => {
-                Box::pin(stream::unfold((self, input), async |(network, mut input)| {
+            (Link::Peer(link), Purpose::Heartbeats) => {
+                Box::pin(stream::unfold((link, input), async |(link, mut input)| {
                     let request = input.next().await?;
-                    Some((network.heartbeat(request).await, (network, input)))
+                    Some((link.heartbeat(request).await, (link, input)))
                 }))
             }
         };
@@ -152,8 +177,12 @@ impl<T: Transport> Network<T> {
         request: VoteRequest<TypeConfig<R>>,
         pre_vote: bool,
     ) -> Voted<R> {
+        let link = match &self.link {
+            Link::Peer(link) => link,
+            Link::Witness(link) => return link.vote(request, pre_vote).await,
+        };
         let body = Body::VoteRequest(codec::vote_request_to_wire(&request, pre_vote));
-        match self.peer.control.call::<R>(body).await.map_err(|error| call_error(&error))? {
+        match link.peer.control.call::<R>(body).await.map_err(|error| call_error(&error))? {
             Body::VoteReply(reply) => Ok(VoteResponse {
                 vote: codec::vote_from_wire(reply.vote).map_err(|error| codec_error(&error))?,
                 vote_granted: reply.granted,
@@ -185,12 +214,14 @@ impl<R: Runtime, T: Transport> NetTransferLeader<TypeConfig<R>> for Network<T> {
         _option: RPCOption,
     ) -> Result<openraft::raft::TransferLeaderResponse<TypeConfig<R>>, RPCError<TypeConfig<R>>>
     {
+        // The witness makes no promise to a leader that a transfer would have to end.
+        let Link::Peer(link) = &self.link else { return Ok(Ok(())) };
         let body = Body::TransferRequest(peer::TransferRequest {
             from_leader: Some(codec::vote_to_wire(request.from_leader())),
             to: *request.to_node_id(),
             last: request.last_log_id().map(codec::log_id_to_wire),
         });
-        match self.peer.control.call::<R>(body).await.map_err(|error| call_error(&error))? {
+        match link.peer.control.call::<R>(body).await.map_err(|error| call_error(&error))? {
             Body::TransferReply(peer::TransferReply { accepted: true }) => Ok(Ok(())),
             _ => Err(lost("the peer did not accept the leadership transfer")),
         }
@@ -207,10 +238,23 @@ impl<R: Runtime, T: Transport> NetSnapshot<TypeConfig<R>> for Network<T> {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig<R>>, StreamingError<TypeConfig<R>>> {
-        let NetworkFactory { peers, transfers, applier, .. } = &*self.factory;
+        let link = match &self.link {
+            Link::Peer(link) => link,
+            Link::Witness(link) => {
+                let last = snapshot.meta.last_log_id.as_ref().map(position).unwrap_or_default();
+                drop(snapshot);
+                return match R::select2(Box::pin(cancel), Box::pin(link.snapshot(&vote, last)))
+                    .await
+                {
+                    Select2::First(closed) => Err(StreamingError::Closed(closed)),
+                    Select2::Second(()) => Ok(SnapshotResponse::new(vote)),
+                };
+            }
+        };
+        let NetworkFactory { peers, transfers, applier, .. } = &*link.factory;
         let sending = async {
-            let transfer = transfers.begin(self.to, Direction::Sent);
-            let (tx, rx) = peers.dialer.connect::<R>(self.to, Channel::Snapshot).await?;
+            let transfer = transfers.begin(link.to, Direction::Sent);
+            let (tx, rx) = peers.dialer.connect::<R>(link.to, Channel::Snapshot).await?;
             let SnapshotData::Own(info) = snapshot.snapshot else {
                 return Err(io::Error::other("a received snapshot is not sent to others"));
             };
@@ -224,11 +268,11 @@ impl<R: Runtime, T: Transport> NetSnapshot<TypeConfig<R>> for Network<T> {
             Select2::First(closed) => Err(StreamingError::Closed(closed)),
             Select2::Second(Ok(vote)) => Ok(SnapshotResponse::new(vote)),
             Select2::Second(Err(error)) => {
-                let cause = format!("snapshot for {}: {error}", self.to);
+                let cause = format!("snapshot for {}: {error}", link.to);
                 if let Some(suppressed) = transfers.warnings.pass(&cause) {
                     tracing::warn!(
                         %error,
-                        peer = %self.to,
+                        peer = %link.to,
                         suppressed,
                         "cannot send a snapshot to this follower: Raft retries; check that it runs and has disk \
                          space"
@@ -242,6 +286,7 @@ impl<R: Runtime, T: Transport> NetSnapshot<TypeConfig<R>> for Network<T> {
 
 impl<R: Runtime, T: Transport> NetBackoff<TypeConfig<R>> for Network<T> {
     fn backoff(&self) -> Option<Backoff> {
-        None
+        let none = || Backoff::new(std::iter::repeat(Duration::ZERO));
+        matches!(self.link, Link::Witness(_)).then(none)
     }
 }

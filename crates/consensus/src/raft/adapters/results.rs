@@ -4,13 +4,15 @@ use std::io;
 
 use kvorum_proto::peer;
 use openraft::errors::{NetworkError, RPCError, Unreachable};
-use openraft::raft::{AppendEntriesResponse, StreamAppendResult};
+use openraft::raft::{AppendEntriesResponse, StreamAppendResult, VoteResponse};
 
 use crate::environment::Runtime;
 use crate::peers::CallError;
 use crate::peers::messages::{CodecError, LogId, TypeConfig, codec};
 
 pub(super) type Appended<R> = Result<StreamAppendResult<TypeConfig<R>>, RPCError<TypeConfig<R>>>;
+
+pub(super) type Voted<R> = Result<VoteResponse<TypeConfig<R>>, RPCError<TypeConfig<R>>>;
 
 pub(super) fn unreachable<R: Runtime>(error: &io::Error) -> RPCError<TypeConfig<R>> {
     RPCError::Unreachable(Unreachable::new(error))

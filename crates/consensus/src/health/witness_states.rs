@@ -1,0 +1,69 @@
+//! Each member's view of the witness. Members tell each other in their probe replies.
+
+use kvorum_proto::peer::WitnessState;
+use kvorum_types::MemberId;
+
+use super::Health;
+use crate::environment::Environment;
+use crate::raft::witness::{Fault, Phase};
+
+/// The number of election timeouts for which a member that has caught up waits for the release of the witness.
+const RELEASE_ELECTIONS_MAX: u32 = 3;
+
+impl<E: Environment> Health<E> {
+    /// This member's view. None if it has no location, and its configuration has no witness.
+    pub(crate) fn own_witness_state(&self) -> Option<WitnessState> {
+        let configured = self.raft.witness_id();
+        let has_vote = configured.is_some();
+        if self.raft.settings.witness.is_none() {
+            let fault = || Some(Fault::NoLocation.to_string());
+            return has_vote.then(|| WitnessState {
+                has_vote,
+                fault: fault(),
+                ..Default::default()
+            });
+        }
+        let is_acknowledging = self.raft.witness.hold.phase() == Phase::Acknowledging;
+        let mut knowledge = self.raft.witness.knowledge.lock();
+        if let Some(id) = configured {
+            knowledge.select(id);
+        }
+        let fault = knowledge.worst_fault();
+        Some(WitnessState {
+            has_location: true,
+            has_vote,
+            id: knowledge.seen.id.0,
+            counter: knowledge.seen.counter,
+            holder: knowledge.seen.holder.filter(|_| has_vote).map(|holder| holder.0),
+            is_acknowledging,
+            is_usable: knowledge.written_at.is_some() && fault.is_none(),
+            is_reverted: knowledge.is_reverted,
+            fault: fault.map(|fault| fault.to_string()),
+            // That is Raft's time limit for a vote.
+            is_slow: knowledge.round_trip >= self.raft.election_timeout() / 2,
+            request_count: knowledge.request_count,
+        })
+    }
+
+    /// The view of this member, or the last one that another has reported.
+    pub(crate) fn witness_state_of(&self, id: MemberId) -> Option<WitnessState> {
+        match self.raft.is_me(id) {
+            true => self.own_witness_state(),
+            false => self.deployment_of(id).witness,
+        }
+    }
+
+    /// Waits a short time until the leader has released the witness. An operator who sees this voter serve may stop the holder.
+    pub(crate) async fn wait_for_witness_release(&self) {
+        let deadline = self.raft.now() + RELEASE_ELECTIONS_MAX * self.raft.election_timeout();
+        while self.raft.witness_id().is_some()
+            && self.raft.has_vote(self.raft.id)
+            && self.raft.now() < deadline
+            && let Some(leader) = self.raft.voted_leader().filter(|it| !self.raft.is_me(it.id))
+            && let Some(reply) = self.probe(leader.id, self.raft.id).await
+            && reply.witness.is_some_and(|state| state.holder.is_some())
+        {
+            E::sleep(self.raft.heartbeat_interval() / 4).await;
+        }
+    }
+}

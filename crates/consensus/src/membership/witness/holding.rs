@@ -1,0 +1,223 @@
+//! The leader's task that holds and releases the witness, as [`decide`] says. No other task changes the hold.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kvorum_policy::witness::{self as policy, Action, Facts, Follower, decide};
+use kvorum_types::{MemberId, Position};
+use kvorum_witness::{Refusal, Request};
+use openraft::async_runtime::watch::WatchReceiver;
+use openraft::raft::VoteRequest;
+
+use super::WitnessTasks;
+use super::retry::Retry;
+use crate::environment::Environment;
+use crate::peers::messages::{Vote, log_id};
+use crate::raft::witness::{Fault, Phase, Tenure, WitnessError};
+
+/// The number of failed releases after which a record counts as lost. A leader that was replaced has learnt that by then.
+const LOSS_FAILURES_MIN: u32 = 2;
+
+/// The task's memory of one tenure.
+struct History {
+    tenure: Tenure,
+    /// The last entry of each follower, and the time at which it last made progress or had nothing to do.
+    progress: BTreeMap<MemberId, (Option<Position>, Duration)>,
+    /// The time of the last write. None while the record may differ from the hold's phase.
+    written_at: Option<Duration>,
+    /// Clients wait for a hold, so it is retried sooner than the other requests.
+    holds: Retry,
+    others: Retry,
+}
+
+impl<E: Environment> WitnessTasks<E> {
+    /// Runs until the member stops.
+    pub(super) async fn run_holds(self: Arc<Self>, check_interval: Duration) {
+        let mut metrics = self.raft.openraft.server_metrics();
+        loop {
+            if let Some(tenure) = self.tenure() {
+                self.lead(tenure, check_interval).await;
+                self.raft.witness.hold.set(tenure, Phase::Idle);
+                *self.lost.lock() = None;
+            } else if metrics.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    fn tenure(&self) -> Option<Tenure> {
+        Some(Tenure { term: self.raft.leading_term()?, witness: self.raft.witness_id()? })
+    }
+
+    /// Returns when the tenure has ended.
+    async fn lead(&self, tenure: Tenure, check_interval: Duration) {
+        let heartbeat = self.raft.heartbeat_interval();
+        let timeout = self.raft.election_timeout();
+        let mut history = History {
+            tenure,
+            progress: BTreeMap::new(),
+            written_at: None,
+            holds: Retry::new(heartbeat, timeout),
+            others: Retry::new(timeout, check_interval),
+        };
+        while self.tenure() == Some(tenure) {
+            self.update_facts();
+            let facts = self.gather(&mut history, check_interval).await;
+            if let Some(action) = decide(&facts) {
+                self.carry_out(action, &facts, &mut history).await;
+            }
+            let slept_at = self.raft.now();
+            E::sleep(heartbeat / 2).await;
+            // This process was paused, so the silence of its followers proves nothing yet.
+            if self.raft.now() > slept_at + timeout / 4 + heartbeat {
+                history.progress.clear();
+                E::sleep(2 * heartbeat).await;
+            }
+        }
+    }
+
+    async fn gather(&self, history: &mut History, check_interval: Duration) -> Facts {
+        let witness = &self.raft.witness;
+        let voters = self.raft.voters();
+        history.progress.retain(|id, _| voters.contains(id));
+        let mut followers = Vec::new();
+        for id in voters.into_iter().filter(|id| !self.raft.is_me(*id)) {
+            followers.push(self.follower(id, history).await);
+        }
+        let is_acknowledging = witness.hold.is(history.tenure, Phase::Acknowledging);
+        // A peer may have seen the late write of an earlier leader, or a record that has gone back.
+        let is_in_doubt = !is_acknowledging
+            && (witness.holder().is_some() || witness.knowledge.lock().is_reverted);
+        Facts {
+            followers,
+            is_acknowledging,
+            is_named: witness.holder() == Some(self.raft.id),
+            acknowledged: witness.hold.acknowledged(),
+            replicated: self.replicated(history.tenure.term),
+            written_ago: self.time_since(history.written_at).filter(|_| !is_in_doubt),
+            election_timeout: self.raft.election_timeout(),
+            check_interval,
+        }
+    }
+
+    async fn follower(&self, id: MemberId, history: &mut History) -> Follower {
+        let now = self.raft.now();
+        let timeout = self.raft.election_timeout();
+        let matched = self.raft.matched(id);
+        let (before, moved_at) = history.progress.entry(id).or_insert((matched, now));
+        let has_all = matched.is_some_and(|matched| matched.index >= self.raft.last_index());
+        if (has_all || matched > *before) && self.raft.is_heard(id, timeout) {
+            *moved_at = now;
+        }
+        *before = matched;
+        let stall = now.saturating_sub(*moved_at);
+        let silence = self.health.peer_health.downtimes.of(id, now).time;
+        Follower {
+            is_dead: silence < policy::silence_max(timeout) && self.health.is_dead(id).await,
+            silence,
+            stall,
+            is_behind: !self.raft.keeps_up(id, timeout / 2),
+        }
+    }
+
+    /// The newest entry of this leader's term that is on a quorum of members.
+    fn replicated(&self, term: u64) -> Option<Position> {
+        let mut matched: Vec<_> =
+            self.raft.voters().into_iter().map(|id| self.raft.matched(id)).collect();
+        matched.sort_unstable();
+        let lowest = matched.len().checked_sub(policy::quorum(matched.len()))?;
+        matched[lowest].min(self.raft.log.committed()).filter(|last| last.term == term)
+    }
+
+    /// The newest committed entry that this member has after a power loss.
+    fn durable_commit(&self) -> Position {
+        self.raft.log.committed().min(self.raft.matched(self.raft.id)).unwrap_or_default()
+    }
+
+    async fn carry_out(&self, action: Action, facts: &Facts, history: &mut History) {
+        let now = self.raft.now();
+        match action {
+            Action::Hold if history.holds.is_due(now) => {
+                self.hold(facts.replicated.is_some(), history).await;
+            }
+            Action::Refresh if history.others.is_due(now) => self.refresh(history).await,
+            Action::StopAcknowledging => {
+                self.raft.witness.hold.set(history.tenure, Phase::Releasing);
+                history.written_at = None;
+                history.others.reset();
+                tracing::info!("a quorum of members keeps up again: releasing the witness");
+            }
+            Action::Release(last) if history.others.is_due(now) => {
+                self.release(last, history).await
+            }
+            Action::Hold | Action::Refresh | Action::Release(_) => {}
+        }
+    }
+
+    async fn hold(&self, has_replicated: bool, history: &mut History) {
+        let hold = &self.raft.witness.hold;
+        if history.holds.failure_count == 0 {
+            hold.set(history.tenure, Phase::Acquiring);
+        }
+        let request = Request::Hold { last: self.durable_commit(), has_replicated };
+        let result = self.write(request, history).await;
+        history.holds.record(result.is_ok(), self.raft.now());
+        history.others.reset();
+        if let Err(error) = result {
+            hold.set(history.tenure, Phase::Idle);
+            return self.step_down_if_outvoted(&error).await;
+        }
+        hold.set(history.tenure, Phase::Acknowledging);
+        if let Some(suppressed) = self.raft.may_warn("holding the witness") {
+            tracing::warn!(
+                suppressed,
+                "too few members take entries, so this leader holds the witness: new writes lack their copy on the \
+                 others; start or replace them"
+            );
+        }
+    }
+
+    /// A refresh keeps the holder whenever it is applied, so the hold outlasts a location that fails.
+    async fn refresh(&self, history: &mut History) {
+        let result = self.write(Request::Refresh { last: self.durable_commit() }, history).await;
+        history.others.record(result.is_ok(), self.raft.now());
+        if let Err(error @ WitnessError::Refused(_)) = result {
+            self.raft.witness.hold.set(history.tenure, Phase::Idle);
+            self.step_down_if_outvoted(&error).await;
+        }
+    }
+
+    async fn release(&self, last: Position, history: &mut History) {
+        let result = self.write(Request::Release { last }, history).await;
+        self.raft.witness.hold.set(history.tenure, Phase::Idle);
+        history.others.record(result.is_ok(), self.raft.now());
+        history.holds.reset();
+        let is_unusable = matches!(
+            result,
+            Err(WitnessError::Refused(_) | WitnessError::Fault(Fault::Missing | Fault::Reverted))
+        );
+        let is_lost = is_unusable && history.others.failure_count >= LOSS_FAILURES_MIN;
+        *self.lost.lock() = is_lost.then_some(history.tenure.witness);
+    }
+
+    async fn write(&self, request: Request, history: &mut History) -> Result<(), WitnessError> {
+        let Tenure { witness, term } = history.tenure;
+        let result = self.raft.witness.update::<E::Runtime>(witness, term, request).await;
+        history.written_at = result.is_ok().then(|| self.raft.now());
+        result
+    }
+
+    /// Tells Raft of the witness's later vote, as a voter's reply to an append would. That candidate may be lost too, and only a
+    /// follower stands again.
+    async fn step_down_if_outvoted(&self, error: &WitnessError) {
+        let WitnessError::Refused(Refusal::Outvoted(by)) = error else { return };
+        // The reply goes nowhere, so it grants nothing: a request of that candidate is still judged by its own log.
+        let request = VoteRequest {
+            vote: Vote::new(by.term, by.member.0),
+            last_log_id: Some(log_id(Position::new(by.term, 0))),
+            leadership_transfer: true,
+        };
+        drop(self.raft.openraft.vote(request).await);
+    }
+}

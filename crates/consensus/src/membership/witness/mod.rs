@@ -1,0 +1,84 @@
+//! The tasks of a member with a location for a witness. [`kvorum_witness`] has the protocol.
+//!
+//! | module | runs on | does |
+//! |---|---|---|
+//! | `holding` | the leader | holds and releases the witness, and finds out that its record is lost |
+//! | `enrolment`, `trial` | the leader | creates a record, and proves that conditions work and that all voters share it |
+//! | `checks` | every member | writes the record now and then, and tells the operator of faults |
+//! | `seen_file` | every member | remembers the newest record across a restart |
+//!
+//! The witness enters and leaves the Raft configuration by the steps of `configure`. A lost record is never written again: a
+//! quorum of members removes that witness, and adds another.
+
+mod checks;
+mod enrolment;
+mod holding;
+mod retry;
+pub(crate) mod seen_file;
+mod trial;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kvorum_policy::membership::configuration::WitnessChange;
+use kvorum_types::MemberId;
+use kvorum_witness::{Call, WitnessId};
+use parking_lot::Mutex;
+
+use crate::environment::{Environment, SmallFile};
+use crate::health::Health;
+use crate::raft::RaftMember;
+use crate::storage::Transfers;
+use crate::writes::Writer;
+
+/// Gathers the facts for [`kvorum_policy::witness`], and carries its decisions out.
+pub(crate) struct WitnessTasks<E: Environment> {
+    pub(crate) raft: Arc<RaftMember<E>>,
+    pub(crate) health: Arc<Health<E>>,
+    pub(crate) writer: Arc<Writer<E>>,
+    pub(crate) seen_file: SmallFile,
+    /// A record that all voters can use, and that has never been in a configuration.
+    pub(crate) proven: Mutex<Option<WitnessId>>,
+    /// A record that this leader cannot use any more.
+    pub(crate) lost: Mutex<Option<WitnessId>>,
+}
+
+impl<E: Environment> WitnessTasks<E> {
+    /// Starts the tasks, if this member has a location.
+    pub(crate) fn spawn(self: &Arc<Self>, transfers: Transfers) {
+        let Some(settings) = &self.raft.settings.witness else { return };
+        self.update_facts();
+        self.raft.spawn(self.clone().run_holds(settings.check_interval));
+        self.raft.spawn(self.clone().run_enrolment(settings.check_interval));
+        self.raft.spawn(self.clone().run_checks(settings.check_interval));
+        self.raft.spawn(self.clone().run_reports());
+        self.raft.spawn(self.clone().save_seen(transfers));
+    }
+
+    /// The change that the location asks for, if the configuration has the witness `current`.
+    pub(super) fn change(&self, current: Option<WitnessId>) -> Option<WitnessChange> {
+        if current.is_none() {
+            return self.proven.lock().map(|_| WitnessChange::Add);
+        }
+        let reachable = self.health.reachable();
+        let has_dropped_flag = |id: &MemberId| {
+            (self.raft.is_me(*id) || reachable.contains(id)) && !self.has_location(*id)
+        };
+        let is_unwanted = self.raft.voters().iter().all(has_dropped_flag);
+        (is_unwanted || *self.lost.lock() == current).then_some(WitnessChange::Remove)
+    }
+
+    /// Deletes a record that no quorum needs. One that stays behind does no harm.
+    pub(super) fn discard(&self, id: WitnessId) {
+        let witness = self.raft.witness.clone();
+        self.raft.spawn(async move { drop(witness.call::<E::Runtime>(id, Call::Delete).await) });
+    }
+
+    fn has_location(&self, id: MemberId) -> bool {
+        self.health.witness_state_of(id).is_some_and(|state| state.has_location)
+    }
+
+    fn time_since(&self, time: Option<Duration>) -> Option<Duration> {
+        time.map(|at| self.raft.now().saturating_sub(at))
+    }
+}

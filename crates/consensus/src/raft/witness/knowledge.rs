@@ -1,0 +1,115 @@
+//! This member's knowledge of the witness's record, and of the faults of its location.
+
+use std::time::Duration;
+
+use kvorum_proto::peer::WitnessState;
+use kvorum_types::MemberId;
+use kvorum_witness::{Record, Refusal, StoreError, Version, WitnessId};
+
+/// The reason why this member cannot use the witness.
+#[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
+pub(crate) enum Fault {
+    #[error("it runs without --witness-url")]
+    NoLocation,
+    #[error("it has not looked at this witness yet")]
+    Unknown,
+    #[error("its peer URLs are not the listed ones, so it may be a copy")]
+    Moved,
+    #[error("member {0} refuses it: one of the two was forced, or has another history")]
+    Excluded(MemberId),
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error(
+        "the record is missing or damaged: it was deleted, or the members do not share the location"
+    )]
+    Missing,
+    #[error(
+        "the record is older than one that was seen: the location was restored, or is a replica"
+    )]
+    Reverted,
+    #[error("a copy of this cluster, or a member that is cut off, has written a later vote")]
+    Outvoted,
+    #[error("the location ignores the conditions of writes: use another, and restart")]
+    IgnoresConditions,
+    #[error("cannot raise the cluster version: {0}")]
+    Version(String),
+}
+
+/// The newest state of a record that is known to have existed.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub(crate) struct Seen {
+    pub(crate) id: WitnessId,
+    pub(crate) counter: u64,
+    pub(crate) holder: Option<MemberId>,
+}
+
+/// A record as it was read or written.
+#[derive(Clone)]
+pub(super) struct Cached {
+    pub(super) record: Record,
+    pub(super) version: Version,
+    pub(super) at: Duration,
+}
+
+/// The facts about one record: that of the configuration, or else the one that the leader wants to add.
+#[derive(Default)]
+pub(crate) struct Knowledge {
+    pub(crate) seen: Seen,
+    /// Saves the read before a write. Its counter is that of `seen`.
+    pub(super) cached: Option<Cached>,
+    /// True once the record has gone back. Later writes would hide that, so it is never trusted again.
+    pub(crate) is_reverted: bool,
+    /// The time of this member's last write.
+    pub(crate) written_at: Option<Duration>,
+    /// The last failure since then.
+    pub(crate) fault: Option<Fault>,
+    /// The witness's reason for refusing this member its vote when it last asked.
+    pub(crate) refusal: Option<Refusal>,
+    /// The reason why this member must not ask for the witness now.
+    pub(crate) ban: Option<Fault>,
+    /// The time that the last answer took.
+    pub(crate) round_trip: Duration,
+    pub(crate) request_count: u64,
+}
+
+impl Knowledge {
+    /// Forgets the current record, if `id` is another.
+    pub(crate) fn select(&mut self, id: WitnessId) {
+        if self.seen.id != id {
+            *self = Knowledge {
+                seen: Seen { id, ..Seen::default() },
+                ban: self.ban.take(),
+                request_count: self.request_count,
+                ..Knowledge::default()
+            };
+        }
+    }
+
+    /// Takes over what a peer has seen.
+    pub(crate) fn learn(&mut self, state: &WitnessState) {
+        let id = WitnessId(state.id);
+        self.see(Seen { id, counter: state.counter, holder: state.holder.map(MemberId) });
+        self.is_reverted |= state.is_reverted && id == self.seen.id;
+    }
+
+    pub(super) fn cache(&mut self, id: WitnessId, cached: Cached) {
+        let seen = Seen { id, counter: cached.record.counter, holder: cached.record.holder() };
+        self.see(seen);
+        if self.seen == seen {
+            self.cached = Some(cached);
+        }
+    }
+
+    fn see(&mut self, seen: Seen) {
+        if seen.id == self.seen.id && seen.counter > self.seen.counter {
+            self.seen = seen;
+            self.cached = None;
+        }
+    }
+
+    /// The gravest reason why this member could not count on the witness now.
+    pub(crate) fn worst_fault(&self) -> Option<Fault> {
+        let reverted = self.is_reverted.then_some(Fault::Reverted);
+        self.ban.clone().or(reverted).or_else(|| self.fault.clone())
+    }
+}

@@ -1,0 +1,63 @@
+//! The witness, as this member answers for it. [`kvorum_witness`] has the protocol, and `membership::witness` the tasks.
+//!
+//! In the Raft configuration the witness is the voter [`WITNESS`](kvorum_policy::witness::WITNESS), whose name is the id of its
+//! record. Lists of members leave it out.
+
+mod hold;
+mod knowledge;
+mod requests;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kvorum_types::{ClusterId, MemberId};
+use parking_lot::Mutex;
+
+use self::hold::Hold;
+use self::knowledge::Knowledge;
+use crate::environment::{Clock, Settings, WitnessSettings};
+
+pub(crate) use self::hold::{Phase, Tenure};
+pub(crate) use self::knowledge::{Fault, Seen};
+pub(crate) use self::requests::WitnessError;
+
+/// This member's access to the witness's record.
+pub(crate) struct Witness {
+    me: MemberId,
+    run_id: u64,
+    cluster: ClusterId,
+    /// None without a location.
+    settings: Option<WitnessSettings>,
+    election_timeout: Duration,
+    clock: Arc<Clock>,
+    pub(crate) knowledge: Mutex<Knowledge>,
+    pub(crate) hold: Hold,
+}
+
+impl Witness {
+    pub(crate) fn new(settings: &Settings, run_id: u64, clock: Arc<Clock>) -> Witness {
+        Witness {
+            me: settings.id,
+            run_id,
+            cluster: settings.cluster,
+            settings: settings.witness.clone(),
+            election_timeout: settings.election_timeout,
+            clock,
+            knowledge: Mutex::default(),
+            hold: Hold::default(),
+        }
+    }
+
+    /// The holder in the newest record that this member or a peer has seen.
+    pub(crate) fn holder(&self) -> Option<MemberId> {
+        self.knowledge.lock().seen.holder
+    }
+
+    /// The member that answers for the witness, and so counts twice in a quorum.
+    pub(crate) fn stand_in(&self) -> Option<MemberId> {
+        match self.hold.phase() {
+            Phase::Acknowledging => Some(self.me),
+            _ => self.holder().filter(|holder| *holder != self.me),
+        }
+    }
+}

@@ -1,0 +1,183 @@
+//! Reads the witness's record, and changes it by conditional writes. Any of these futures may be dropped at any time.
+
+use std::time::Duration;
+
+use kvorum_types::Position;
+use kvorum_witness::{Answer, Call, Record, Refusal, Request, StoreError, Vote, WitnessId};
+
+use super::Witness;
+use super::knowledge::{Cached, Fault};
+use crate::environment::Runtime;
+
+/// The time limit of one call, in election timeouts.
+const CALL_ELECTIONS_MAX: u32 = 2;
+
+/// The most writes for one request, if other members write at the same time.
+const WRITES_MAX: usize = 4;
+
+/// The reason why a request has not changed the record, or is not known to have.
+#[derive(Debug)]
+pub(crate) enum WitnessError {
+    Refused(Refusal),
+    Fault(Fault),
+}
+
+impl From<Fault> for WitnessError {
+    fn from(fault: Fault) -> WitnessError {
+        WitnessError::Fault(fault)
+    }
+}
+
+impl Witness {
+    /// This member as a candidate or leader in `term`.
+    pub(crate) fn vote(&self, term: u64) -> Vote {
+        Vote { term, member: self.me, run_id: self.run_id }
+    }
+
+    /// Makes one call on the record's object, within a time limit.
+    pub(crate) async fn call<R: Runtime>(&self, id: WitnessId, call: Call) -> Answer {
+        let no_location = || StoreError::Failed(Fault::NoLocation.to_string());
+        let store = &self.settings.as_ref().ok_or_else(no_location)?.store;
+        self.knowledge.lock().request_count += 1;
+        let sent_at = self.clock.now();
+        let time_limit = CALL_ELECTIONS_MAX * self.election_timeout;
+        let timed_out = |_| StoreError::Failed(format!("no answer within {time_limit:?}"));
+        let answer = R::timeout(time_limit, store.call(&id.name(self.cluster), call)).await;
+        let stored = answer.map_err(timed_out)??;
+        self.knowledge.lock().round_trip = self.clock.now().saturating_sub(sent_at);
+        Ok(stored)
+    }
+
+    /// Succeeds if the witness would vote for this member. Writes nothing, and reads at most once in an election timeout.
+    pub(crate) async fn pre_vote<R: Runtime>(
+        &self,
+        id: WitnessId,
+        term: u64,
+        last: Position,
+    ) -> Result<(), WitnessError> {
+        let request = Request::Vote { last };
+        self.permit(id, request)?;
+        let asking = async {
+            let current = self.current::<R>(id, self.election_timeout).await?;
+            self.next(id, &current.record, term, request).map(drop)
+        };
+        self.note(id, request, asking.await)
+    }
+
+    /// Applies a request to the record. Only success says anything about the record's state.
+    pub(crate) async fn update<R: Runtime>(
+        &self,
+        id: WitnessId,
+        term: u64,
+        request: Request,
+    ) -> Result<(), WitnessError> {
+        self.permit(id, request)?;
+        self.note(id, request, self.write::<R>(id, term, request).await)
+    }
+
+    async fn write<R: Runtime>(
+        &self,
+        id: WitnessId,
+        term: u64,
+        request: Request,
+    ) -> Result<(), WitnessError> {
+        // An old copy of the record is good for a write, whose condition checks it, but not for a refusal.
+        let is_refused = |it: &mut Cached| it.record.apply(self.vote(term), request).is_err();
+        self.knowledge.lock().cached.take_if(is_refused);
+        for _ in 0..WRITES_MAX {
+            let current = self.current::<R>(id, Duration::MAX).await?;
+            let record = self.next(id, &current.record, term, request)?;
+            self.knowledge.lock().cached = None;
+            match self.call::<R>(id, Call::Replace(current.version, record.encode())).await {
+                Ok(Some(stored)) => {
+                    let at = self.clock.now();
+                    self.note_write(id, Cached { record, version: stored.version, at });
+                    return Ok(());
+                }
+                Ok(None) | Err(StoreError::Conflict) => {}
+                Err(error) => return Err(Fault::from(error).into()),
+            }
+        }
+        Err(Fault::from(StoreError::Conflict).into())
+    }
+
+    /// The record to write in place of `current`.
+    fn next(
+        &self,
+        id: WitnessId,
+        current: &Record,
+        term: u64,
+        request: Request,
+    ) -> Result<Record, WitnessError> {
+        // The read may have shown that the record has gone back.
+        self.permit(id, request)?;
+        let counter = current.counter.max(self.knowledge.lock().seen.counter);
+        Record { counter, ..*current }
+            .apply(self.vote(term), request)
+            .map_err(WitnessError::Refused)
+    }
+
+    fn permit(&self, id: WitnessId, request: Request) -> Result<(), Fault> {
+        let knowledge = self.knowledge.lock();
+        match (request, &knowledge.ban) {
+            _ if self.settings.is_none() => Err(Fault::NoLocation),
+            _ if knowledge.seen.id != id => Err(Fault::Unknown),
+            // A holder knows the witness's true state, and restores it before a stale member finds an older one.
+            (Request::Refresh { .. }, _) => Ok(()),
+            _ if knowledge.is_reverted => Err(Fault::Reverted),
+            // A quorum of members vouches for this leader.
+            (Request::Release { .. }, _) | (_, None) => Ok(()),
+            (_, Some(ban)) => Err(ban.clone()),
+        }
+    }
+
+    /// The cached record if it is younger than `age_max`, and otherwise the stored one.
+    async fn current<R: Runtime>(&self, id: WitnessId, age_max: Duration) -> Result<Cached, Fault> {
+        let at = self.clock.now();
+        // Taken before the read: a write that is seen later may have come after it.
+        let (seen, cached) = {
+            let knowledge = self.knowledge.lock();
+            (knowledge.seen, knowledge.cached.clone())
+        };
+        if let Some(cached) = cached.filter(|it| at.saturating_sub(it.at) < age_max) {
+            return Ok(cached);
+        }
+        let stored = self.call::<R>(id, Call::Read).await?.ok_or(Fault::Missing)?;
+        let record = Record::decode(&stored.text).ok_or(Fault::Missing)?;
+        let read = Cached { record, version: stored.version, at };
+        let mut knowledge = self.knowledge.lock();
+        knowledge.is_reverted |= knowledge.seen.id == id && record.counter < seen.counter;
+        knowledge.cache(id, read.clone());
+        Ok(read)
+    }
+
+    fn note_write(&self, id: WitnessId, written: Cached) {
+        let mut knowledge = self.knowledge.lock();
+        if knowledge.seen.id == id {
+            knowledge.written_at = Some(written.at);
+            knowledge.fault = None;
+            knowledge.cache(id, written);
+        }
+    }
+
+    /// Remembers the result of a request for the operator, and returns it.
+    fn note(
+        &self,
+        id: WitnessId,
+        request: Request,
+        result: Result<(), WitnessError>,
+    ) -> Result<(), WitnessError> {
+        let mut knowledge = self.knowledge.lock();
+        match (&result, request) {
+            _ if knowledge.seen.id != id => {}
+            (Err(WitnessError::Fault(fault)), _) => knowledge.fault = Some(fault.clone()),
+            (Err(WitnessError::Refused(_)), Request::Release { .. }) => {
+                knowledge.fault = Some(Fault::Outvoted);
+            }
+            (Err(WitnessError::Refused(refusal)), _) => knowledge.refusal = Some(*refusal),
+            (Ok(()), Request::Touch) => {}
+            (Ok(()), _) => knowledge.refusal = None,
+        }
+        result
+    }
+}

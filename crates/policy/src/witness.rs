@@ -1,0 +1,169 @@
+//! Decides when a leader holds the witness, and when it releases it. `kvorum_witness` says why either is safe at any time.
+//!
+//! A hold puts new writes on fewer disks, so it begins only when the members cannot commit by themselves. A slow follower is
+//! waited for. The hold ends once a quorum of members keeps up, so that clients do not wait for a catch-up.
+
+use std::time::Duration;
+
+use kvorum_types::{MemberId, Position};
+
+/// The id of the witness in the Raft configuration. It is no member, and has no address.
+pub const WITNESS: MemberId = MemberId(u64::MAX);
+
+/// The number of election timeouts for which a follower that answers may take no entries.
+const STALL_ELECTIONS: u32 = 2;
+
+/// A holder refreshes the record this many times in a check interval.
+const REFRESHES: u32 = 3;
+
+/// A leader's knowledge of its followers and of the record.
+#[derive(Clone)]
+pub struct Facts {
+    /// The other members with a vote.
+    pub followers: Vec<Follower>,
+    /// True if it acknowledges for the witness.
+    pub is_acknowledging: bool,
+    /// True if the record names it as the holder, perhaps from an earlier run.
+    pub is_named: bool,
+    /// The last entry that it has acknowledged for the witness.
+    pub acknowledged: Position,
+    /// The newest entry of its term that is on a quorum of members.
+    pub replicated: Option<Position>,
+    /// The time since its last write in this term. None if there is none, or if the record may have to be corrected.
+    pub written_ago: Option<Duration>,
+    /// Its election timeout.
+    pub election_timeout: Duration,
+    /// The interval between two writes while nothing happens.
+    pub check_interval: Duration,
+}
+
+/// A voter, as its leader sees it.
+#[derive(Clone, Copy, Default)]
+pub struct Follower {
+    /// True if its connections are closed, and its port refuses new ones.
+    pub is_dead: bool,
+    /// The time since it last answered a probe.
+    pub silence: Duration,
+    /// The time for which it has not confirmed the leader, or has taken none of the entries that wait.
+    pub stall: Duration,
+    /// True if it lacks entries that are older than half an election timeout.
+    pub is_behind: bool,
+}
+
+/// A leader's next step.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Action {
+    /// The members that take entries are no quorum.
+    Hold,
+    /// The position in the held record is due for an update.
+    Refresh,
+    /// A quorum of members keeps up again.
+    StopAcknowledging,
+    /// Writes this position, and no holder. This also serves as the regular check of the location.
+    Release(Position),
+}
+
+/// True if a cluster with so many listed voters gives the witness a vote.
+pub fn is_useful(voter_count: usize) -> bool {
+    voter_count > 0 && voter_count.is_multiple_of(2)
+}
+
+/// The majority of so many members and the witness.
+pub fn quorum(voter_count: usize) -> usize {
+    voter_count.div_ceil(2) + 1
+}
+
+/// The silence after which a follower is lost. It is shorter than a follower's patience, so a cut link costs no election.
+pub fn silence_max(election_timeout: Duration) -> Duration {
+    election_timeout * 3 / 4
+}
+
+/// The next step, if there is one now.
+pub fn decide(facts: &Facts) -> Option<Action> {
+    let is_due = |interval| facts.written_ago.is_none_or(|ago| ago >= interval);
+    match (facts.has_quorum_of_members(), facts.is_acknowledging) {
+        (false, false) => Some(Action::Hold),
+        (false, true) => is_due(facts.check_interval / REFRESHES).then_some(Action::Refresh),
+        (true, true) => Some(Action::StopAcknowledging),
+        (true, false) => {
+            let covering = facts.replicated.filter(|last| *last >= facts.acknowledged)?;
+            is_due(facts.check_interval).then_some(Action::Release(covering))
+        }
+    }
+}
+
+impl Facts {
+    fn has_quorum_of_members(&self) -> bool {
+        let is_held = self.is_acknowledging || self.is_named;
+        let is_lost = |it: &Follower| {
+            it.is_dead
+                || it.silence >= silence_max(self.election_timeout)
+                || it.stall >= STALL_ELECTIONS * self.election_timeout
+                || (is_held && it.is_behind)
+        };
+        let working = self.followers.iter().filter(|it| !is_lost(it)).count();
+        working + 1 >= quorum(self.followers.len() + 1)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+    const REPLICATED: Position = Position { term: 2, index: 20 };
+
+    /// A letter for each follower: `u`p, `d`ead, `s`ilent, `h`anging or `b`ehind.
+    fn facts(followers: &str, is_acknowledging: bool) -> Facts {
+        let follower = |letter| Follower {
+            is_dead: letter == 'd',
+            silence: if letter == 's' { SECOND } else { SECOND / 2 },
+            stall: if letter == 'h' { 2 * SECOND } else { SECOND },
+            is_behind: letter == 'b',
+        };
+        Facts {
+            followers: followers.chars().map(follower).collect(),
+            is_acknowledging,
+            is_named: is_acknowledging,
+            acknowledged: REPLICATED,
+            replicated: Some(REPLICATED),
+            written_ago: Some(SECOND),
+            election_timeout: SECOND,
+            check_interval: 30 * SECOND,
+        }
+    }
+
+    #[test]
+    fn a_leader_holds_only_without_a_quorum_of_members() {
+        for followers in ["d", "s", "h", "uds", "ud", ""] {
+            assert_eq!(decide(&facts(followers, false)), Some(Action::Hold), "{followers}");
+        }
+        for followers in ["u", "b", "uud", "ubs"] {
+            assert_eq!(decide(&facts(followers, false)), None, "{followers}");
+        }
+    }
+
+    #[test]
+    fn a_hold_lasts_until_a_quorum_keeps_up_also_across_a_restart() {
+        assert_eq!(decide(&facts("b", true)), None);
+        assert_eq!(decide(&Facts { is_named: true, ..facts("b", false) }), Some(Action::Hold));
+        assert_eq!(decide(&facts("uud", true)), Some(Action::StopAcknowledging));
+    }
+
+    #[test]
+    fn a_release_waits_until_members_have_all_that_the_witness_has_acknowledged() {
+        let stopped = Facts { written_ago: None, ..facts("u", false) };
+        assert_eq!(decide(&stopped), Some(Action::Release(REPLICATED)));
+        assert_eq!(decide(&Facts { replicated: None, ..stopped.clone() }), None);
+        assert_eq!(decide(&Facts { acknowledged: Position::new(2, 21), ..stopped }), None);
+    }
+
+    #[test]
+    fn a_holder_writes_more_often() {
+        let after =
+            |seconds, facts| decide(&Facts { written_ago: Some(SECOND * seconds), ..facts });
+        assert_eq!(after(10, facts("d", true)), Some(Action::Refresh));
+        assert_eq!(after(10, facts("u", false)), None);
+        assert_eq!(after(30, facts("u", false)), Some(Action::Release(REPLICATED)));
+    }
+}
