@@ -16,6 +16,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use crate::fault::Fault;
 use crate::history::Moment;
 
+/// The id of a witness. It is a voter with a durable index, and serves no client.
+const WITNESS: u64 = u64::MAX;
+
 /// The rule that was broken.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Rule {
@@ -252,7 +255,9 @@ fn serves_again(sightings: &[Sighting], rules: &Rules) -> Vec<Fault<Rule>> {
     let deadline = sightings[over].at.at.saturating_add(rules.recovery_max);
     let removals = sightings.iter().filter(|seen| seen.what == Observation::Removed);
     let gone: BTreeSet<u64> = removals.map(|seen| seen.member).collect();
-    let members = sightings.iter().filter(|seen| seen.what != Observation::FaultsOver);
+    let is_of_member =
+        |seen: &&Sighting| seen.what != Observation::FaultsOver && seen.member != WITNESS;
+    let members = sightings.iter().filter(is_of_member);
     let members: BTreeSet<u64> =
         members.map(|seen| seen.member).filter(|member| !gone.contains(member)).collect();
     let has_served = |member: &u64| {

@@ -23,6 +23,20 @@ pub struct Situation {
     pub uncertain: BTreeSet<u64>,
     /// The members of the group. Those that are rightly refused are not among them.
     pub connected: BTreeSet<u64>,
+    /// The witness, for this group.
+    pub witness: Witness,
+}
+
+/// The part of a witness in a group's majority.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub enum Witness {
+    /// No member counts a witness.
+    #[default]
+    None,
+    /// It has a vote, the group reaches its record, and no other member holds it.
+    Usable,
+    /// It may have a vote, which the group may not get.
+    Unusable,
 }
 
 impl Situation {
@@ -30,7 +44,9 @@ impl Situation {
     pub fn obliged(&self) -> BTreeSet<u64> {
         let present = &(&self.voters & &self.connected) - &self.uncertain;
         let absent = &(&self.voters | &self.uncertain) - &self.connected;
-        if present.len() > absent.len() { present } else { BTreeSet::new() }
+        let votes_for = present.len() + usize::from(self.witness == Witness::Usable);
+        let votes_against = absent.len() + usize::from(self.witness == Witness::Unusable);
+        if votes_for > votes_against { present } else { BTreeSet::new() }
     }
 }
 
@@ -73,7 +89,7 @@ mod tests {
     fn situation(voters: &[u64], uncertain: &[u64], connected: &[u64]) -> Situation {
         let [voters, uncertain, connected] =
             [voters, uncertain, connected].map(|ids| ids.iter().copied().collect());
-        Situation { voters, uncertain, connected }
+        Situation { voters, uncertain, connected, witness: Witness::None }
     }
 
     /// True if it is accepted that only these members write, at these times, in a situation that lasts until 20.
@@ -100,6 +116,16 @@ mod tests {
         assert!(is_good(situation(&[1, 2, 3], &[4], &[1, 2]), &[]), "4 may have been added");
         assert!(!is_good(situation(&[1, 2, 3], &[3], &[1, 2]), &[]));
         assert!(!is_good(situation(&[1, 2, 3], &[4], &[1, 2, 4]), &[]));
+    }
+
+    #[test]
+    fn half_of_the_voters_have_to_write_with_a_usable_witness() {
+        let with =
+            |witness, voters, connected| Situation { witness, ..situation(voters, &[], connected) };
+        assert!(!is_good(with(Witness::Usable, &[1, 2], &[1]), &[]));
+        assert!(is_good(with(Witness::Unusable, &[1, 2], &[1]), &[]));
+        assert!(!is_good(with(Witness::Unusable, &[1, 2], &[1, 2]), &[]));
+        assert!(is_good(with(Witness::Usable, &[1, 2, 3, 4], &[1]), &[]));
     }
 
     #[test]

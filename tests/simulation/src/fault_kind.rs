@@ -89,10 +89,35 @@ pub enum Kind {
     QuorumReverted,
     /// The initial members are wiped beside members with data, in a history of their own.
     FoundersReinstalled,
+    /// Only seeds with a witness have these.
+    Witness(WitnessFault),
+}
+
+/// A kind of fault of a cluster with a witness.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub enum WitnessFault {
+    /// One machine or all do not reach the location.
+    LocationCut,
+    /// The location is slow.
+    LocationSlow,
+    /// Its answers are lost.
+    AnswersLost,
+    /// Writes to it fail, and are applied later.
+    WritesLate,
+    /// The network splits the machines into halves.
+    HalvesCut,
+    /// The halves meet for a moment between two cuts.
+    Flapping,
+    /// Half of the voters lose their disks.
+    HalfLost,
+    /// The record is deleted, or put back to an older one.
+    RecordLost,
+    /// A copy of a disk reaches the location, and no member.
+    CopyIsolated,
 }
 
 impl Kind {
-    /// All kinds.
+    /// All kinds that need no witness.
     pub const ALL: [Kind; 43] = [
         Kind::Kill,
         Kind::PowerLoss,
@@ -197,6 +222,37 @@ impl Kind {
             Kind::WalDirChanged => "wal dir changed",
             Kind::QuorumReverted => "quorum reverted",
             Kind::FoundersReinstalled => "founders reinstalled",
+            Kind::Witness(fault) => fault.name(),
+        }
+    }
+}
+
+impl WitnessFault {
+    /// All kinds.
+    pub const ALL: [WitnessFault; 9] = [
+        WitnessFault::LocationCut,
+        WitnessFault::LocationSlow,
+        WitnessFault::AnswersLost,
+        WitnessFault::WritesLate,
+        WitnessFault::HalvesCut,
+        WitnessFault::Flapping,
+        WitnessFault::HalfLost,
+        WitnessFault::RecordLost,
+        WitnessFault::CopyIsolated,
+    ];
+
+    /// The name of this kind in reports.
+    pub fn name(self) -> &'static str {
+        match self {
+            WitnessFault::LocationCut => "location cut",
+            WitnessFault::LocationSlow => "location slow",
+            WitnessFault::AnswersLost => "location loses answers",
+            WitnessFault::WritesLate => "location writes late",
+            WitnessFault::HalvesCut => "halves cut",
+            WitnessFault::Flapping => "flapping",
+            WitnessFault::HalfLost => "half lost",
+            WitnessFault::RecordLost => "record lost",
+            WitnessFault::CopyIsolated => "copy isolated",
         }
     }
 }

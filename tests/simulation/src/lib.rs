@@ -8,6 +8,7 @@ mod fault_kind;
 pub mod faults;
 pub mod jobs;
 pub mod judging;
+pub mod location;
 pub mod logs;
 pub mod machine_id;
 mod migration;

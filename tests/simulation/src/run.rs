@@ -14,14 +14,14 @@ use kvorum_random::Random;
 use parking_lot::Mutex;
 
 use crate::cut::Cut;
-use crate::fault_kind::Kind;
+use crate::fault_kind::{Kind, WitnessFault};
 use crate::faults::{self, Fault};
 use crate::judging::{self, noted};
 use crate::machine_id::MachineId;
 use crate::migration;
 use crate::profile::Profile;
 use crate::runtime::{Scheduler, Stuck, scheduler, words_of};
-use crate::switches::{AutopilotSwitch, Switches};
+use crate::switches::{AutopilotSwitch, LocationKind, Switches};
 use crate::trial::Trial;
 use crate::workload::connection::ClientWorld;
 use crate::workload::record::{History, Recorder};
@@ -177,6 +177,35 @@ impl Plan {
         profile.fault_interval *= 3;
         let faults = faults::draw(&profile, |bound| random.below(bound));
         let mix = Mix::draw(|bound| random.below(bound));
+        let cut = Cut { faults: (0..faults.len()).collect(), time: profile.time, mix };
+        Plan { seed, profile, faults, mix, trial: None, cut }
+    }
+
+    /// Draws the plan of a seed in which the members have a location for a witness.
+    pub fn draw_witness(seed: u64) -> Plan {
+        let mut source = Random::new(seed);
+        let mut random = |bound| source.below(bound);
+        let mut profile = Profile::draw(&mut random);
+        let count = [2, 2, 2, 2, 2, 3, 4, 4][random(8) as usize];
+        let kind = match random(16) {
+            0 => LocationKind::IgnoresConditions,
+            1 => LocationKind::LocalFolders,
+            2..8 => LocationKind::Folder,
+            _ => LocationKind::Bucket,
+        };
+        let autopilot = (random(2) == 0).then(|| AutopilotSwitch::draw(count, &mut random));
+        profile.member_count = count;
+        profile.auto_promote &= autopilot.is_none();
+        profile.switches = Switches { autopilot, witness: Some(kind), ..profile.switches };
+        profile.switches.draw_maintenance(&mut random);
+        // No remedy gives the operator another location.
+        profile.switches.follows_doctor &= kind.is_sound();
+        profile.weights.retain(|(kind, _)| kind.frequency(autopilot.is_some()) > 0);
+        profile.weights.extend(WitnessFault::ALL.map(|it| (Kind::Witness(it), random(16))));
+        profile.time += 10 * profile.election_timeout;
+        profile.fault_interval += profile.election_timeout / 2;
+        let faults = faults::draw(&profile, &mut random);
+        let mix = Mix::draw(&mut random);
         let cut = Cut { faults: (0..faults.len()).collect(), time: profile.time, mix };
         Plan { seed, profile, faults, mix, trial: None, cut }
     }

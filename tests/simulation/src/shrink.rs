@@ -88,6 +88,7 @@ pub fn command(plan: &Plan) -> String {
     let program = format!("cargo run{profile} -p kvorum-simulation --bin kvorum-sim");
     let (mode, drawn) = match plan.profile.switches {
         Switches { migrates: true, .. } => (" --migration", Plan::draw_migration(plan.seed)),
+        Switches { witness: Some(_), .. } => (" --witness", Plan::draw_witness(plan.seed)),
         Switches { scales: true, .. } => (" --scaling", Plan::draw_scaling(plan.seed)),
         _ => ("", Plan::draw(plan.seed)),
     };

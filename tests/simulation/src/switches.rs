@@ -20,6 +20,8 @@ pub struct Switches {
     pub migrates: bool,
     /// The members are the pods of a StatefulSet whose replicas change. Only `--scaling` sets it.
     pub scales: bool,
+    /// The members have a location for a witness. Only `--witness` sets it.
+    pub witness: Option<LocationKind>,
     /// An administrator sets and deletes quotas that the clients' writes exceed.
     pub has_quotas: bool,
     /// Clients write as a user whose permissions an administrator changes.
@@ -30,6 +32,27 @@ pub struct Switches {
     pub compaction: Option<CompactionSwitch>,
     /// The members compare their hashes.
     pub compares_hashes: bool,
+}
+
+/// The kind of a witness's location.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub enum LocationKind {
+    /// A bucket.
+    #[default]
+    Bucket,
+    /// A shared folder.
+    Folder,
+    /// A bucket that takes every write.
+    IgnoresConditions,
+    /// A folder on each machine's own disk.
+    LocalFolders,
+}
+
+impl LocationKind {
+    /// True if a witness there may get a vote.
+    pub fn is_sound(self) -> bool {
+        matches!(self, LocationKind::Bucket | LocationKind::Folder)
+    }
 }
 
 /// The reason for which a leader compacts.

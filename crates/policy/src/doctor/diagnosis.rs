@@ -9,7 +9,7 @@ use crate::doctor::facts::{Facts, Writes};
 use crate::doctor::finding::{Finding, Findings};
 use crate::doctor::member::Member;
 use crate::doctor::rules::{
-    backups, capacity, deployment, endpoints, members, precautions, quorum, replication,
+    backups, capacity, deployment, endpoints, members, precautions, quorum, replication, witness,
 };
 
 /// The result of an examination.
@@ -29,6 +29,7 @@ pub struct Diagnosis {
 pub fn diagnose(answers: &[Answer]) -> Diagnosis {
     let facts = Facts::merge(answers);
     let mut findings = Findings::default();
+    witness::check(&facts, &mut findings);
     quorum::check(&facts, &mut findings);
     replication::check(&facts, &mut findings);
     endpoints::check(&facts, &mut findings);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use kvorum_proto::peer::{ClusterView, MemberView, Progress, RaftState, Report};
+use kvorum_proto::peer::{ClusterView, MemberView, Progress, RaftState, Report, WitnessState};
 
 use crate::doctor::answer::{Answer, Reply, own_report};
 use crate::doctor::member::{Member, State};
@@ -79,6 +79,29 @@ impl<'a> Facts<'a> {
         self.voters.iter().any(|voters| voters.contains(&member.id()))
     }
 
+    pub(crate) fn witness_states(&self) -> impl Iterator<Item = &WitnessState> {
+        self.members.iter().filter_map(Member::witness)
+    }
+
+    /// The view of the witness from the newest log, if that gives it a vote.
+    fn witness(&self) -> Option<&WitnessState> {
+        let newest = self.rafts().max_by_key(|(it, raft)| {
+            (raft.last_term, raft.last_index, it.witness().map(|state| state.counter))
+        });
+        newest?.0.witness().filter(|state| state.has_vote)
+    }
+
+    pub(crate) fn has_witness(&self) -> bool {
+        self.witness().is_some()
+    }
+
+    /// The holder of the witness, in the newest record that a member has seen.
+    pub(crate) fn holder(&self) -> Option<&Member> {
+        let id = self.witness()?.id;
+        let states = self.witness_states().filter(|state| state.id == id);
+        self.find(states.max_by_key(|state| state.counter)?.holder?)
+    }
+
     /// The leader, if it has reported and reaches a quorum.
     pub(crate) fn leader(&self) -> Option<&Member> {
         let leaders = self
@@ -142,10 +165,12 @@ impl<'a> Facts<'a> {
         let reported = self.rafts().flat_map(|(_, raft)| &raft.voters).map(|voters| &voters.ids);
         // A member that waits may have an old disk or none, so the voters may have changed without its knowledge.
         let is_waiting = |id| self.find(id).is_some_and(|it| matches!(it.state, State::Waiting(_)));
+        // The others may have added a witness since.
+        let witness = self.witness_states().next().map(|_| true);
         reported.chain(&self.voters).any(|voters| {
             voters.is_empty()
                 || (voters.iter().any(|id| is_unseen(*id))
-                    && is_majority(voters, |id| is_unseen(id) || is_waiting(id)))
+                    && is_majority(voters, witness, |id| is_unseen(id) || is_waiting(id)))
         })
     }
 
@@ -169,18 +194,24 @@ impl<'a> Facts<'a> {
                 && !self.view.corrupt_members.contains(&other.id())
                 && other.report().is_some_and(|it| it.differs_at == 0 && it.unmended_records == 0)
         };
+        let stands_in = |holder: &Member| {
+            is_sound(holder)
+                && holder.witness().is_some_and(|it| it.is_acknowledging && it.is_usable)
+        };
+        let witness = self.has_witness().then(|| self.holder().is_some_and(stands_in));
         self.commits()
             && self.rivals().next().is_none()
             && self.rafts().all(|(_, raft)| raft.split_from.is_empty())
-            && self
-                .voters
-                .iter()
-                .all(|voters| is_majority(voters, |id| self.find(id).is_some_and(is_sound)))
+            && self.voters.iter().all(|voters| {
+                is_majority(voters, witness, |id| self.find(id).is_some_and(is_sound))
+            })
     }
 }
 
-fn is_majority(voters: &[u64], counts: impl Fn(u64) -> bool) -> bool {
-    voters.iter().filter(|id| counts(**id)).count() > voters.len() / 2
+/// `witness` is None without one, and true if it counts.
+fn is_majority(voters: &[u64], witness: Option<bool>, counts: impl Fn(u64) -> bool) -> bool {
+    let votes: Vec<bool> = voters.iter().map(|id| counts(*id)).chain(witness).collect();
+    votes.iter().filter(|counts| **counts).count() > votes.len() / 2
 }
 
 /// The newest view of the cluster that most endpoints belong to. After a split, that of the side with more voters.

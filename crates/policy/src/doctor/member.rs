@@ -1,6 +1,6 @@
 //! One member, and the state that follows from its report.
 
-use kvorum_proto::peer::{MemberView, Progress, RaftState, Report};
+use kvorum_proto::peer::{MemberView, Progress, RaftState, Report, WitnessState};
 
 /// A member of the cluster that was examined.
 #[derive(Clone, Debug)]
@@ -59,6 +59,10 @@ impl Member {
     /// True if it reports that another member answers its probes.
     pub fn hears(&self, other: &Member) -> bool {
         self.raft().is_some_and(|raft| raft.reachable.contains(&other.id()))
+    }
+
+    pub(crate) fn witness(&self) -> Option<&WitnessState> {
+        self.report()?.witness.as_ref()
     }
 
     pub(crate) fn is_disk_full(&self) -> bool {

@@ -28,6 +28,8 @@ pub enum Step {
     Restart(Vec<Target>),
     /// Free or add space on the disks of these members.
     FreeSpace(Vec<Target>),
+    /// Repair the way from these members to the witness's location.
+    CheckWitness(Vec<Target>),
     /// Give up a member's disk, and have a new member take its place.
     Replace {
         /// The member.
@@ -63,6 +65,7 @@ impl Step {
             Step::Connect(_) => "connect",
             Step::Restart(_) => "restart",
             Step::FreeSpace(_) => "free-space",
+            Step::CheckWitness(_) => "check-witness",
             Step::Replace { only_if_lost: true, .. } => "replace-if-lost",
             Step::Replace { only_if_lost: false, .. } => "replace",
             Step::AddVoters { .. } => "add-voters",
@@ -74,9 +77,11 @@ impl Step {
     /// The members that it acts on.
     pub fn targets(&self) -> &[Target] {
         match self {
-            Step::Start(all) | Step::Connect(all) | Step::Restart(all) | Step::FreeSpace(all) => {
-                all
-            }
+            Step::Start(all)
+            | Step::Connect(all)
+            | Step::Restart(all)
+            | Step::FreeSpace(all)
+            | Step::CheckWitness(all) => all,
             Step::Replace { member, .. } => std::slice::from_ref(member),
             Step::AddVoters { .. } | Step::SetQuota { .. } | Step::Manual(_) => &[],
         }
@@ -94,6 +99,10 @@ impl fmt::Display for Step {
                 write!(f, "if it lasts, check the disk and the log, and restart {names}")
             }
             Step::FreeSpace(_) => write!(f, "free or add space on the disk of {names}"),
+            Step::CheckWitness(_) => write!(
+                f,
+                "check the --witness-url of {names}, its credentials, and the network to it"
+            ),
             Step::Replace { member, is_learner, only_if_lost, has_autopilot } => {
                 let role = if *is_learner { " as a --learner" } else { "" };
                 if *only_if_lost {

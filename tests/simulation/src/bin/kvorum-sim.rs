@@ -40,6 +40,9 @@ struct Options {
     /// Run the members as the pods of a StatefulSet whose replicas change again and again.
     #[arg(long, conflicts_with_all = ["backups", "migration"])]
     scaling: bool,
+    /// Give two to four members a witness, in a location that has faults of its own.
+    #[arg(long, conflicts_with_all = ["backups", "migration", "scaling"])]
+    witness: bool,
     /// End after this many minutes.
     #[arg(long)]
     minutes: Option<u64>,
@@ -129,6 +132,8 @@ impl Options {
     fn plan(&self, seed: u64) -> Plan {
         let mut plan = if self.migration {
             Plan::draw_migration(seed)
+        } else if self.witness {
+            Plan::draw_witness(seed)
         } else if self.scaling {
             Plan::draw_scaling(seed)
         } else {

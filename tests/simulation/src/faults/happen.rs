@@ -9,7 +9,7 @@ use openraft_rt::AsyncRuntime;
 
 use super::drawn::{Draws, Fault};
 use super::repair::{later, restart_after};
-use super::{disks, links, losses, operator};
+use super::{disks, links, losses, operator, witness};
 use crate::fault_kind::Kind;
 use crate::machine_id::MachineId;
 use crate::runtime::SimRuntime;
@@ -51,6 +51,7 @@ pub fn happen(world: &World, fault: Fault) {
             let (then, time) = (world.clone(), draws.millis(10, 5_000));
             world.spawn(async move { then.start_with_wrong_flags(id, time).await }.boxed());
         }
+        Kind::Witness(fault) => witness::happen(world, fault, id, draws),
         Kind::LateAnswers => links::answer_late(world, &mut draws),
         Kind::DiskError => disks::fail(world, id, &mut draws),
         Kind::SlowDisk => disks::slow_down(world, id, &mut draws),

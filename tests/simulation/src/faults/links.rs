@@ -69,7 +69,7 @@ pub(super) fn close_port(world: &World, id: MachineId, draws: &mut Draws) {
 }
 
 /// All links between the two sides, in both directions.
-fn between((here, there): (Vec<MachineId>, Vec<MachineId>)) -> Vec<Way> {
+pub(super) fn between((here, there): (Vec<MachineId>, Vec<MachineId>)) -> Vec<Way> {
     let pairs = here.iter().flat_map(|one| there.iter().map(|another| (*one, *another)));
     pairs.flat_map(|(one, another)| [(one, another), (another, one)]).collect()
 }

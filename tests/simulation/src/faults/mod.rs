@@ -15,6 +15,7 @@ mod links;
 mod losses;
 mod operator;
 mod repair;
+mod witness;
 
 pub use self::drawn::{Fault, draw};
 pub use self::happen::happen;

@@ -67,7 +67,7 @@ impl AnsweredVoters {
         if !uncertain.is_empty() || (self.has_skipped_rules && self.newcomers.len() > 1) {
             uncertain.extend(&self.newcomers);
         }
-        Situation { voters: self.voters.clone(), uncertain, connected }
+        Situation { voters: self.voters.clone(), uncertain, connected, ..Situation::default() }
     }
 
     /// The member that a change may make a voter, or take the vote from.

@@ -137,7 +137,7 @@ impl World {
         self.replace(id, rules).await;
     }
 
-    fn copy_beside(&self, original: MachineId) -> Option<Node> {
+    pub(super) fn copy_beside(&self, original: MachineId) -> Option<Node> {
         let (id, seed) = (self.new_machine_id(), self.random(u64::MAX));
         let copy = self.state().nodes.get(&original)?.copy(id, seed, self)?;
         Some(Node { is_apart: true, ..copy })

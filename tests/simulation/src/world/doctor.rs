@@ -65,7 +65,20 @@ impl World {
         for answer in self.survey().await {
             let mut findings = diagnose(&[answer]).findings;
             findings.retain(|finding| !finding.remedy.iter().any(is_by_design));
+            findings.retain(|finding| !self.follows_from_location(finding));
             self.state().doctor_events.push(Event::Healed(describe(&findings)));
+        }
+    }
+
+    /// True for a finding that the seed's choice of a location and of the voters must cause.
+    pub(super) fn follows_from_location(&self, finding: &Finding) -> bool {
+        let Some(kind) = self.profile().switches.witness else { return false };
+        let voter_count = self.roster().iter().filter(|member| !member.is_learner).count();
+        match finding.kind {
+            "witness-no-vote" => !voter_count.is_multiple_of(2),
+            "witness-unusable" => !kind.is_sound(),
+            "no-tolerance" => !kind.is_sound() && voter_count == 2,
+            _ => false,
         }
     }
 

@@ -19,6 +19,7 @@ use prost::Message;
 use super::network::Contact;
 use super::node::Node;
 use super::{State, World, nanos};
+use crate::location::Location;
 use crate::machine_id::MachineId;
 use crate::runtime::{GroupId, SimRuntime};
 use crate::workload::connection::ClientWorld;
@@ -84,6 +85,9 @@ impl World {
         if !waiting.is_empty() {
             self.count_fault("majority held");
         }
+        if !waiting.is_empty() && 2 * waiting.len() == situation.voters.len() {
+            self.count_fault("majority held with the witness");
+        }
         let deadline = self.now() + nanos(self.profile().writes_resume_within());
         let time_max = WRITE_ELECTIONS * self.profile().election_timeout;
         while !waiting.is_empty() && self.now() <= deadline {
@@ -106,7 +110,8 @@ impl World {
     fn majority(&self) -> (Situation, Vec<GroupId>) {
         if !self.has_autopilot() {
             let state = self.state();
-            return state.majority(|connected| state.answered.situation(connected));
+            return state
+                .majority(self.location(), |connected| state.answered.situation(connected));
         }
         // No operator is told of the autopilot's changes. A voter is certain if all members know it as one.
         self.machines().into_iter().for_each(|id| self.see_log(id));
@@ -115,10 +120,11 @@ impl World {
         let possible = known.iter().flatten().copied();
         let (voters, uncertain): (BTreeSet<u64>, BTreeSet<u64>) =
             possible.partition(|id| known.iter().all(|voters| voters.contains(id)));
-        self.state().majority(|connected| Situation {
+        self.state().majority(self.location(), |connected| Situation {
             voters: voters.clone(),
             uncertain: uncertain.clone(),
             connected,
+            ..Situation::default()
         })
     }
 
@@ -132,6 +138,7 @@ impl State {
     /// The situation of the group that has to take writes, with the runs of its members. No group if none has to.
     fn majority(
         &self,
+        location: &Location,
         situation: impl Fn(BTreeSet<u64>) -> Situation,
     ) -> (Situation, Vec<GroupId>) {
         let groups =
@@ -139,7 +146,8 @@ impl State {
         let mut found = groups.filter(|group| self.is_sound(group)).map(|group| {
             let situation =
                 situation(group.iter().filter_map(|node| Some(node.own_id()?.0)).collect());
-            (situation, group.iter().map(|node| node.group).collect())
+            let witness = self.witness_for(location, &group, &situation.voters);
+            (Situation { witness, ..situation }, group.iter().map(|node| node.group).collect())
         });
         found.find(|(situation, _)| !situation.obliged().is_empty()).unwrap_or_default()
     }

@@ -53,9 +53,10 @@ impl World {
         let listed = self.roster().into_iter().filter(|member| !member.is_learner);
         let mut configs = self.known_voters();
         configs.push(listed.map(|member| member.id).collect());
+        let witness_count = usize::from(self.state().may_have_witness());
         configs.iter().all(|voters| {
             let remaining = voters.intersection(&reliable).count();
-            2 * remaining > voters.len() && remaining >= remaining_min
+            2 * remaining > voters.len() + witness_count && remaining >= remaining_min
         })
     }
 

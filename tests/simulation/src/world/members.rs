@@ -230,7 +230,9 @@ impl World {
         let configs = self.known_voters();
         let removals = self.state().removals.clone();
         let has_machine = |id: &MemberId| self.machine_of(*id).is_some();
-        let is_large = |voters: &BTreeSet<MemberId>| voters.difference(&removals).count() >= 3;
+        let count_min = 3 + usize::from(self.state().may_have_witness());
+        let is_large =
+            |voters: &BTreeSet<MemberId>| voters.difference(&removals).count() >= count_min;
         !configs.is_empty()
             && configs.iter().all(|voters| is_large(voters) && voters.iter().all(has_machine))
             && roster.iter().all(|member| has_machine(&member.id))
@@ -356,6 +358,7 @@ impl World {
             roster.iter().filter(will_vote).filter_map(|member| self.machine_of(member.id));
         candidates.all(|other| priority(other) <= priority(id))
             && machines.len() == roster.len()
+            && self.is_witness_settled(&voting)
             && leader.voters() == [voting]
             && self.has_autopilot_finished(&roster)
     }

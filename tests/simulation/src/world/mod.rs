@@ -43,6 +43,8 @@ mod sightings;
 mod state_damage;
 mod statefulset;
 mod wipe;
+mod witness;
+mod witness_faults;
 mod workers;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -72,6 +74,7 @@ use self::node::Node;
 use self::scripted::Interceptor;
 use self::sightings::Logs;
 use self::statefulset::StatefulSet;
+use crate::location::Location;
 use crate::machine_id::MachineId;
 use crate::profile::{Profile, SILENCE_MAX};
 use crate::runtime::{GroupId, SimRuntime, scheduler};
@@ -111,6 +114,7 @@ pub struct World {
 
 struct Shared {
     profile: Profile,
+    location: Location,
     /// The world that this one was copied from, and reports to.
     parent: Option<World>,
     state: Mutex<State>,
@@ -226,6 +230,7 @@ impl World {
             statefulset: StatefulSet::default(),
         };
         let shared = Shared {
+            location: Location::new(profile.switches.witness.unwrap_or_default()),
             profile,
             parent: None,
             state: Mutex::new(state),
@@ -425,6 +430,7 @@ impl World {
     /// Repairs every link and removes all added delay.
     pub fn heal(&self) {
         self.state().links.heal();
+        self.location().repair(|_, _| true);
     }
 
     /// Cuts links, each in one direction. Each needs as many calls of [`World::mend`] as it was cut.

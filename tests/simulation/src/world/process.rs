@@ -92,7 +92,11 @@ impl Node {
             world: world.clone(),
         };
         MemberSetup {
-            settings: Settings { autopilot, ..self.settings(identity, profile) },
+            settings: Settings {
+                autopilot,
+                witness: world.witness_settings(self.id),
+                ..self.settings(identity, profile)
+            },
             disk: Arc::new(self.disk.clone()),
             data_dir: PathBuf::from(DATA_DIR),
             wal_dir: self.configured_wal_dir().to_owned(),

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use kvorum_judges::recovery::Event;
+use kvorum_policy::witness::WITNESS;
 use kvorum_types::MemberId;
 
 use super::node::Node;
@@ -29,8 +30,18 @@ impl World {
             self.sleep(LOOK).await;
         }
         let numbers = |ids: BTreeSet<MemberId>| ids.into_iter().map(|id| id.0).collect();
-        let current = self.state().own_nodes().filter_map(Node::current_id).collect();
-        let voters = self.newest_voters().into_iter().map(numbers).collect();
+        let mut current: BTreeSet<_> =
+            self.state().own_nodes().filter_map(Node::current_id).collect();
+        let mut voters = self.newest_voters();
+        let newest = self.newest_machine().and_then(|id| self.member_id(id));
+        if let Some(witness) = newest.and_then(|id| self.state().logs.witnesses.get(&id).copied()) {
+            voters.iter_mut().for_each(|voters| voters.extend([WITNESS]));
+            let holder = self.location().intact(witness).map(|record| record.holder());
+            if holder.is_some_and(|holder| holder.is_none_or(|id| current.contains(&id))) {
+                current.insert(WITNESS);
+            }
+        }
+        let voters = voters.into_iter().map(numbers).collect();
         let event = Event::WaitedForWrites { voters, current: numbers(current), has_written };
         self.note(format_args!("{event:?}"));
         self.state().recovery_events.push(event);

@@ -45,7 +45,8 @@ impl World {
             if is_hasty {
                 answers = vec![answers.swap_remove(self.random(answers.len() as u64) as usize)];
             }
-            let findings = diagnose(&answers).findings;
+            let mut findings = diagnose(&answers).findings;
+            findings.retain(|finding| !self.follows_from_location(finding));
             left = describe(&findings);
             self.note(format_args!("the doctor finds {left:?}"));
             if findings.is_empty() && !is_hasty {
@@ -73,6 +74,9 @@ impl World {
             Step::Connect(_) => {
                 on_each("remedy: connect", |world, id| world.state().links.heal_at(id))
             }
+            Step::CheckWitness(_) => on_each("remedy: check witness", |world, id| {
+                world.location().repair(|troubled, _| troubled == id);
+            }),
             Step::FreeSpace(_) => on_each("remedy: free space", World::free_space),
             Step::Restart(_) => on_each("remedy: restart", |world, id| {
                 world.kill(id);

@@ -11,9 +11,11 @@ use kvorum_judges::cluster::{Observation, Sighting};
 use kvorum_judges::history::Moment;
 use kvorum_machine::{CheckpointError, LogEvidence, LogExtent, MachineReader, RejectedState};
 use kvorum_mvcc::{Read, StoreReader};
+use kvorum_policy::witness::WITNESS;
 use kvorum_proto::peer;
 use kvorum_types::{MemberId, Position};
 use kvorum_wal::Recovered;
+use kvorum_witness::WitnessId;
 
 use super::disk_layout::{DATA_DIR, checkpoints};
 use super::node::Node;
@@ -37,9 +39,11 @@ pub(super) struct Logs {
     /// The members whose data was destroyed or given up.
     pub gone: BTreeSet<MemberId>,
     /// The durable index of each member's log.
-    durable: BTreeMap<MemberId, u64>,
+    pub durable: BTreeMap<MemberId, u64>,
     /// The voters that each member knows.
     pub voters: BTreeMap<MemberId, Vec<BTreeSet<MemberId>>>,
+    /// The witness that votes beside them.
+    pub witnesses: BTreeMap<MemberId, WitnessId>,
 }
 
 impl Logs {
@@ -53,6 +57,7 @@ impl World {
     /// Called after each step of a member's worker. An entry that is applied for the first time anywhere must be
     /// durable on a quorum by now.
     pub(super) fn after_step(&self, id: MachineId) {
+        self.check_witness(id);
         if self.node_is(id, |node| node.is_apart) {
             return;
         }
@@ -61,6 +66,7 @@ impl World {
         for other in self.machines() {
             self.see_log(other);
         }
+        self.see_witness();
         self.record_observation(id, Observation::Applied { index, revision });
     }
 
@@ -90,11 +96,14 @@ impl World {
         if member.has_vote() {
             self.state().answered.record_vote(member_id);
         }
+        let witness = member.witness().filter(|it| it.has_vote).map(|it| WitnessId(it.id));
         let news = {
             let logs = &mut self.state().logs;
             let is_durable_news = logs.durable.get(&member_id).copied() != durable;
             logs.durable.extend(durable.map(|index| (member_id, index)));
-            let is_voters_news = logs.voters.get(&member_id) != Some(&voters);
+            let is_witness_news = logs.witnesses.remove(&member_id) != witness;
+            logs.witnesses.extend(witness.map(|witness| (member_id, witness)));
+            let is_voters_news = is_witness_news || logs.voters.get(&member_id) != Some(&voters);
             if is_voters_news {
                 logs.voters.insert(member_id, voters.clone());
             }
@@ -104,7 +113,9 @@ impl World {
             self.record_observation(id, Observation::Durable { index });
         }
         if let Some(voters) = news.1 {
-            let number = |config: BTreeSet<MemberId>| config.iter().map(|id| id.0).collect();
+            let number = |config: BTreeSet<MemberId>| {
+                config.into_iter().chain(witness.map(|_| WITNESS)).map(|id| id.0).collect()
+            };
             self.record_observation(
                 id,
                 Observation::Voters(voters.into_iter().map(number).collect()),

@@ -39,8 +39,9 @@ pub(crate) fn check(facts: &Facts, findings: &mut Findings) {
 
 fn check_domain(facts: &Facts, domain: &Domain, findings: &mut Findings) {
     let voter_count = facts.members.iter().filter(|it| facts.is_voter(it)).count();
+    let vote_count = voter_count + usize::from(facts.has_witness());
     // One or two voters tolerate no loss wherever they run, which another finding says.
-    if voter_count < 3 {
+    if vote_count < 3 {
         return;
     }
     let mut groups = BTreeMap::<&String, Vec<&Member>>::new();
@@ -50,14 +51,15 @@ fn check_domain(facts: &Facts, domain: &Domain, findings: &mut Findings) {
         }
     }
     let noun = domain.noun;
-    for (name, voters) in groups.into_iter().filter(|(_, it)| 2 * it.len() >= voter_count) {
+    for (name, voters) in groups.into_iter().filter(|(_, it)| 2 * it.len() >= vote_count) {
         let evidence = format!(
             "the loss of {noun} {name} stops the cluster: it has {} of {voter_count} voters ({})",
             voters.len(),
             names(voters.into_iter())
         );
+        let spread = if facts.has_witness() { "evenly over two" } else { "over at least three" };
         let remedy = format!(
-            "spread the voters over at least three {noun}s; move one at a time, and only while all others work"
+            "spread the voters {spread} {noun}s; move one at a time, and only while all others work"
         );
         findings.add(Warning, domain.kind, None, evidence, remedy);
     }

@@ -8,5 +8,6 @@ pub(crate) mod members;
 pub(crate) mod precautions;
 pub(crate) mod quorum;
 pub(crate) mod replication;
+pub(crate) mod witness;
 
 pub use backups::are_uploads_late;

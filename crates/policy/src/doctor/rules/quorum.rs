@@ -3,10 +3,12 @@
 use kvorum_proto::admin::Severity::{Critical, Warning};
 
 use super::replication::{contacts, names, recovery};
+use super::witness;
 use crate::doctor::facts::Facts;
 use crate::doctor::finding::Findings;
 use crate::doctor::member::{Member, State};
 use crate::doctor::remedy::{Step, Target, manual};
+use crate::witness::is_useful;
 
 pub(super) const END_SPLIT: &str = "each side may have writes that the other lacks: save a snapshot of both, and choose one; \
     stop the other, never start it on that data again, and replace its members";
@@ -39,6 +41,7 @@ fn no_leader(facts: &Facts, findings: &mut Findings) {
     let mut remedy = recovery(facts, &facts.members);
     let lacks_data = |it: &Member| it.raft().is_none() || matches!(it.state, State::Waiting(_));
     remedy.push(manual(match voters(facts).any(lacks_data) {
+        true if facts.has_witness() => "delete no data, and force no member while another may run: read docs/operate/witness.md",
         true => "delete no data, and only once you have seen that a majority of the disks is destroyed, read Disaster recovery in docs/operate/backups.md",
         false => "if no election follows, check the disks and the logs",
     }));
@@ -81,7 +84,8 @@ fn check_space(facts: &Facts, findings: &mut Findings) {
 fn check_tolerance(facts: &Facts, findings: &mut Findings) {
     let failed: Vec<&Member> = voters(facts).filter(|it| !it.takes_entries()).collect();
     let voter_count = voters(facts).count();
-    if !facts.commits() || voter_count - failed.len() > voter_count / 2 + 1 {
+    let vote_count = voter_count - failed.len() + usize::from(witness::is_ready(facts));
+    if !facts.commits() || vote_count > quorum(facts) {
         return;
     }
     let verb = if failed.iter().all(|it| it.state == State::Down) { "answer" } else { "work" };
@@ -91,6 +95,9 @@ fn check_tolerance(facts: &Facts, findings: &mut Findings) {
         let is_joining = |it: &Member| !it.listed.is_learner && !facts.is_voter(it);
         let remedy = vec![match facts.members.iter().any(is_joining) {
             true => manual("the new member gets its vote once it has caught up"),
+            false if facts.witness_states().next().is_some() && is_useful(voter_count) => {
+                manual("the witness counts once all voters can use it, and none holds it")
+            }
             false => Step::AddVoters { has_autopilot: facts.view.has_autopilot },
         }];
         findings.add_steps(Warning, "no-tolerance", None, evidence, remedy);
@@ -130,5 +137,10 @@ fn voters<'a>(facts: &'a Facts) -> impl Iterator<Item = &'a Member> {
 fn count_voters(facts: &Facts, verb: &str, counts: impl Fn(&Member) -> bool) -> String {
     let all = voters(facts).count();
     let count = voters(facts).filter(|it| counts(it)).count();
-    format!("voters that {verb}: {count} of {all}; a quorum is {}", all / 2 + 1)
+    let witness = if facts.has_witness() { ", of which the witness can be one" } else { "" };
+    format!("voters that {verb}: {count} of {all}; a quorum is {}{witness}", quorum(facts))
+}
+
+fn quorum(facts: &Facts) -> usize {
+    (voters(facts).count() + usize::from(facts.has_witness())) / 2 + 1
 }

@@ -4,3 +4,4 @@ mod deployment;
 mod outages;
 mod sample;
 mod thresholds;
+mod witness;

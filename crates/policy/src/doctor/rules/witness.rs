@@ -1,0 +1,82 @@
+//! Findings about the witness: writes that lack a copy, a holder that is needed, and members that could not use it.
+
+use kvorum_proto::admin::Severity::{Critical, Warning};
+
+use super::replication::{names, recovery};
+use crate::doctor::facts::Facts;
+use crate::doctor::finding::{Findings, critical_if};
+use crate::doctor::member::{Member, State};
+use crate::doctor::remedy::{Step, manual};
+use crate::witness::is_useful;
+
+pub(crate) fn check(facts: &Facts, findings: &mut Findings) {
+    if facts.witness_states().next().is_none() {
+        return;
+    }
+    let voters: Vec<&Member> = facts.members.iter().filter(|it| facts.is_voter(it)).collect();
+    if !facts.has_witness() && !is_useful(voters.len()) {
+        let evidence =
+            format!("the witness has no vote: the number of voters is odd ({})", voters.len());
+        let remedy = "it gets one with two or four voters; otherwise drop --witness-url";
+        return findings.add(Warning, "witness-no-vote", None, evidence, remedy);
+    }
+    if let Some(holder) = facts.holder() {
+        check_hold(facts, holder, &voters, findings);
+    }
+    for voter in voters.into_iter().filter(|it| it.report().is_some()) {
+        check_access(facts, voter, findings);
+    }
+}
+
+/// True if the witness would let any half of the working voters go on.
+pub(super) fn is_ready(facts: &Facts) -> bool {
+    let mut working = facts.members.iter().filter(|it| facts.is_voter(it) && it.takes_entries());
+    facts.has_witness()
+        && facts.holder().is_none()
+        && working.all(|it| it.witness().is_some_and(|state| state.is_usable && !state.is_slow))
+}
+
+fn check_hold(facts: &Facts, holder: &Member, voters: &[&Member], findings: &mut Findings) {
+    let (evidence, mut remedy) = if holder.witness().is_some_and(|it| it.is_acknowledging) {
+        let copies = match voters.len() / 2 {
+            0 | 1 => "on its disk alone".to_owned(),
+            count => format!("on {count} of {} disks", voters.len()),
+        };
+        let away = || voters.iter().copied().filter(|it| it.state != State::Serving);
+        let evidence = format!(
+            "holds the witness, so new writes are {copies}; it waits for {}",
+            names(away())
+        );
+        (evidence, recovery(facts, away().filter(|it| !it.takes_entries())))
+    } else if !facts.has_leader() {
+        let evidence = "holds the witness, so the cluster needs its disk: it may have the only copy of a write";
+        (evidence.to_owned(), recovery(facts, [holder]))
+    } else {
+        // The release is in flight, or a fault of the location delays it.
+        return;
+    };
+    remedy.push(manual(format!(
+        "keep the disk of {} until the others have caught up",
+        holder.name()
+    )));
+    findings.add_steps(Critical, "witness-held", Some(holder), evidence, remedy);
+}
+
+fn check_access(facts: &Facts, voter: &Member, findings: &mut Findings) {
+    let state = voter.witness().cloned().unwrap_or_default();
+    let (reason, remedy) = match &state.fault {
+        _ if !state.has_location => (
+            "it runs without --witness-url",
+            manual("restart it with the --witness-url of the others, or all others without"),
+        ),
+        Some(fault) => (fault.as_str(), Step::CheckWitness(vec![voter.into()])),
+        None if state.is_slow => (
+            "the location takes over half an election timeout, which is too late for a vote",
+            Step::CheckWitness(vec![voter.into()]),
+        ),
+        None => return,
+    };
+    let severity = critical_if(facts.has_witness() && !facts.has_leader());
+    let evidence = format!("cannot use the witness: {reason}");
+    findings.add_steps(severity, "witness-unusable", Some(voter), evidence, vec![remedy]);
+}

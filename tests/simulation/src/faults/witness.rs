@@ -1,0 +1,86 @@
+//! Faults of a cluster with a witness. Most begin by cutting it in two, so that they meet a hold.
+
+use futures_util::FutureExt;
+
+use super::drawn::Draws;
+use super::links::between;
+use super::repair::later;
+use crate::fault_kind::WitnessFault;
+use crate::location::Trouble;
+use crate::machine_id::MachineId;
+use crate::workload::connection::ClientWorld;
+use crate::world::World;
+
+/// The number of election timeouts after a cut by which one side holds the witness, and the other has seen that.
+const HOLD_ELECTIONS: u32 = 3;
+
+pub(super) fn happen(world: &World, fault: WitnessFault, id: MachineId, mut draws: Draws) {
+    world.note_fault(fault.name(), id);
+    let time = draws.elections(world.profile());
+    let trouble = match fault {
+        WitnessFault::LocationCut => Trouble::Cut,
+        WitnessFault::LocationSlow => Trouble::Slow(time / 4),
+        WitnessFault::AnswersLost => Trouble::LosesAnswers,
+        WitnessFault::WritesLate => Trouble::WritesLate(time),
+        _ => return world.spawn(in_steps(world.clone(), fault, id, draws).boxed()),
+    };
+    let ids = if draws.below(2) == 0 { vec![id] } else { world.machines() };
+    disturb(world, ids, trouble, &mut draws);
+}
+
+async fn in_steps(world: World, fault: WitnessFault, id: MachineId, mut draws: Draws) {
+    let timeout = world.profile().election_timeout;
+    if fault == WitnessFault::Flapping {
+        return flap(&world, &mut draws).await;
+    }
+    if fault == WitnessFault::HalvesCut || draws.below(2) == 0 {
+        cut_in_two(&world, HOLD_ELECTIONS + draws.below(8) as u32, &mut draws);
+        world.sleep(HOLD_ELECTIONS * timeout).await;
+    }
+    let Some(_operator) = world.try_operate().filter(|_| !world.is_over()) else { return };
+    match fault {
+        WitnessFault::HalfLost => world.lose_half().await,
+        WitnessFault::RecordLost => world.lose_record().await,
+        WitnessFault::CopyIsolated => world.run_isolated_copy(id, draws.below(2) == 0).await,
+        _ => {}
+    }
+}
+
+/// The halves meet again while the holder's disk is slow or its writes are late, and are cut again during its release.
+async fn flap(world: &World, draws: &mut Draws) {
+    let timeout = world.profile().election_timeout;
+    cut_in_two(world, 2, draws);
+    world.sleep(2 * timeout).await;
+    let Some(leader) = world.leader().filter(|_| !world.is_over()) else { return };
+    if draws.below(2) == 0 {
+        disturb(world, vec![leader], Trouble::WritesLate(4 * timeout), draws);
+    } else {
+        world.set_slow(leader, timeout / 4);
+        later(world, timeout, move |world| world.set_slow(leader, Default::default()));
+    }
+    world.sleep(timeout * (1 + draws.below(15) as u32) / 10).await;
+    if !world.is_over() {
+        cut_in_two(world, 4, draws);
+    }
+}
+
+fn cut_in_two(world: &World, elections: u32, draws: &mut Draws) {
+    let mut here = world.machines();
+    let turn = draws.below(here.len().max(1) as u64) as usize;
+    here.rotate_left(turn);
+    let there = here.split_off(here.len() / 2);
+    world
+        .note(format_args!("{here:?} is cut off from {there:?} for {elections} election timeouts"));
+    let ways = between((here, there));
+    world.cut(&ways);
+    later(world, elections * world.profile().election_timeout, move |world| world.mend(&ways));
+}
+
+fn disturb(world: &World, ids: Vec<MachineId>, trouble: Trouble, draws: &mut Draws) {
+    let time = draws.elections(world.profile());
+    world.note(format_args!("the location for {ids:?}: {trouble:?} for {time:?}"));
+    ids.iter().for_each(|id| world.location().disturb(*id, trouble));
+    later(world, time, move |world| {
+        world.location().repair(|id, other| ids.contains(&id) && other == trouble);
+    });
+}
