@@ -181,6 +181,7 @@ pub use embed::compat::*;
 #[doc(hidden)]
 pub use embed::fuzz;
 pub use embed::server::Server;
+pub use embed::witness::WitnessStatus;
 pub use kvorum_disk::Disk;
 pub use kvorum_heap::{Heap, Policy as MemoryPolicy, Settings as MemorySettings};
 pub use kvorum_mvcc::Options as StoreOptions;

@@ -59,5 +59,5 @@ pub use prune::Pruning;
 pub use retention::Retention;
 pub use sharing::{Landmark, Sharing};
 #[cfg(feature = "stores")]
-pub use stores::{Access, Executor};
+pub use stores::{Access, Executor, open_witness};
 pub use upload::{Done, Event, Job, Saved, Source, UploadOptions, Uploader};

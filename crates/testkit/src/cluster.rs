@@ -11,6 +11,7 @@ use kvorum_client::{Client, Config};
 use kvorum_disk::FaultyDisk;
 use kvorum_server::config::{Autopilot, ClusterState, InitialCluster};
 use kvorum_server::{Builder, PeerCuts, Server, StartError};
+use kvorum_witness::Memory;
 use tempfile::TempDir;
 use tonic::{Code, Status};
 
@@ -24,6 +25,7 @@ use crate::member::{Member, Running};
 use crate::ports::Port;
 use crate::process::Process;
 use crate::wait::eventually;
+use crate::witness_link::WitnessLink;
 
 /// Shorter than etcd's defaults, so that tests do not wait long for elections, but long enough for a machine under
 /// load.
@@ -44,6 +46,7 @@ pub struct ClusterBuilder {
     has_links: bool,
     has_log_tails: bool,
     pub(crate) has_autopilot: bool,
+    witness: Option<Arc<Memory>>,
     configure: Configure,
     flags: Vec<String>,
 }
@@ -63,6 +66,25 @@ impl ClusterBuilder {
     /// Starts the members with autopilot, so that one that is [wiped](Cluster::wipe) joins again by itself.
     pub fn autopilot(mut self) -> ClusterBuilder {
         self.has_autopilot = true;
+        self
+    }
+
+    /// Gives the members a witness in memory, so that half of two or four go on.
+    ///
+    /// ```no_run
+    /// # async fn example() {
+    /// let mut cluster = kvorum_testkit::Cluster::of(2).witness().in_memory().start().await;
+    /// cluster.kill(0);
+    /// cluster.client().put("a", "1").await.unwrap();
+    /// cluster.restart(0).await;
+    /// cluster.wait_witness().await;
+    /// // Only member 0 reaches the witness, so it goes on after the cut.
+    /// cluster.cut_witness(1);
+    /// cluster.partition(&[0], &[1]);
+    /// # }
+    /// ```
+    pub fn witness(mut self) -> ClusterBuilder {
+        self.witness = Some(Arc::default());
         self
     }
 
@@ -117,6 +139,9 @@ impl ClusterBuilder {
         for member in 0..cluster.len() {
             cluster.wait_ready(member).await;
         }
+        if cluster.description.witness.is_some() && cluster.len().is_multiple_of(2) {
+            cluster.wait_witness().await;
+        }
         cluster
     }
 
@@ -143,6 +168,7 @@ impl ClusterBuilder {
             link: self.has_links.then(|| Link::open(peers.number())),
             peers,
             cuts: PeerCuts::default(),
+            witness: self.witness.clone().map(WitnessLink::new),
             divided_from: BTreeSet::new(),
             dir: dir.join(format!("m{number}")),
             disk: self.has_faulty_disks.then(FaultyDisk::new),
@@ -207,6 +233,7 @@ impl Cluster {
             has_links: false,
             has_log_tails: false,
             has_autopilot: false,
+            witness: None,
             configure: Arc::new(|builder| builder),
             flags: Vec::new(),
         }
@@ -401,6 +428,10 @@ impl Cluster {
         };
         let builder = match self.secret_file() {
             Some(path) => builder.autopilot(Autopilot::with_secret_file(path)),
+            None => builder,
+        };
+        let builder = match &member.witness {
+            Some(link) => builder.witness_store(link.clone()),
             None => builder,
         };
         let builder = if member.is_observer { builder.observer() } else { builder };

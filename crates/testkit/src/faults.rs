@@ -77,10 +77,16 @@ impl Cluster {
         self.apply_partitions();
     }
 
-    /// Connects all members again.
+    /// Cuts a member off from the [witness](crate::ClusterBuilder::witness), until [`Cluster::heal`].
+    pub fn cut_witness(&mut self, member: usize) {
+        self.members[member].witness.as_ref().expect("the cluster has a witness").set_cut(true);
+    }
+
+    /// Connects all members again, also to the witness.
     pub fn heal(&mut self) {
         for member in &mut self.members {
             member.divided_from.clear();
+            member.witness.iter().for_each(|link| link.set_cut(false));
         }
         self.apply_partitions();
     }

@@ -94,6 +94,7 @@ mod wait;
 mod watching;
 #[cfg(all(test, not(feature = "gateway")))]
 mod without_features;
+mod witness_link;
 
 pub use cluster::{Cluster, ClusterBuilder};
 pub use wait::eventually;

@@ -16,6 +16,7 @@ use crate::link::Link;
 use crate::log_tail::LogTail;
 use crate::ports::Port;
 use crate::process::Process;
+use crate::witness_link::WitnessLink;
 
 pub(crate) struct Member {
     pub(crate) name: String,
@@ -25,6 +26,7 @@ pub(crate) struct Member {
     pub(crate) link: Option<Link>,
     /// The peers that a member in the test's process is cut off from.
     pub(crate) cuts: PeerCuts,
+    pub(crate) witness: Option<Arc<WitnessLink>>,
     /// The numbers of the members that it is divided from.
     pub(crate) divided_from: BTreeSet<usize>,
     pub(crate) dir: PathBuf,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use kvorum_types::MemberId;
 use tokio::time::timeout;
 
 use crate::cluster::Cluster;
@@ -22,7 +23,7 @@ struct Progress {
 
 impl Cluster {
     /// Waits until a majority of the members follows one leader, and returns its number. A leader that was killed, paused
-    /// or cut off does not count.
+    /// or cut off does not count. A witness counts for the leader that holds it.
     pub async fn wait_leader(&self) -> usize {
         eventually("a leader with a majority", async || {
             let known = self.progress().await;
@@ -36,11 +37,35 @@ impl Cluster {
                         && votes(&self.members[other.member])
                         && !cut_off.contains(&other.member)
                 };
-                leader.leader == id && known.iter().filter(follow).count() >= majority
+                let holds_witness = self.members[leader.member].witness.is_some()
+                    && self.server(leader.member).witness().and_then(|it| it.holder)
+                        == Some(MemberId(id));
+                let vote_count = known.iter().filter(follow).count() + usize::from(holds_witness);
+                leader.leader == id && vote_count >= majority
             };
             known.iter().find(is_followed).map(|leader| leader.member).ok_or_else(|| known.clone())
         })
         .await
+    }
+
+    /// Waits until either half of the voters may be lost: the [witness](crate::ClusterBuilder::witness) has its vote, every
+    /// running voter can use it, and none holds it.
+    pub async fn wait_witness(&self) {
+        eventually("the witness to be ready", async || {
+            let running = (0..self.len()).filter(|member| self.is_running(*member));
+            let voters =
+                running.map(|member| self.server(member)).filter(|it| !it.status().is_learner);
+            for status in voters.map(|server| server.witness()) {
+                if !status
+                    .as_ref()
+                    .is_some_and(|it| it.has_vote && it.is_usable && it.holder.is_none())
+                {
+                    return Err(status);
+                }
+            }
+            Ok(())
+        })
+        .await;
     }
 
     /// Waits until every running member has applied all writes that were acknowledged before the call. Members that are

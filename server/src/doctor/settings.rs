@@ -6,11 +6,13 @@ use crate::config::MemberConfig;
 /// URLs of other services are left out: people put secrets into those.
 pub(crate) fn describe_settings(config: &MemberConfig) -> Vec<String> {
     let backup = &config.backup;
+    let mut role = config.role.clone();
+    role.witness_url = role.witness_url.map(|_| "set".to_owned());
     vec![
         format!("{:?}", config.storage),
         format!("{:?}", config.network),
         format!("{:?}", config.raft),
-        format!("{:?}", config.role),
+        format!("{role:?}"),
         format!("{:?}", config.clients),
         format!("{:?}", config.gateway),
         format!("{:?}", config.security),

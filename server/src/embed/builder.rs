@@ -302,6 +302,13 @@ impl Builder {
         self
     }
 
+    /// Uses a witness in a folder or a bucket, with which half of two or four voters go on. New writes are then on their
+    /// disks alone. The URL and its credentials are as for [`Builder::backup`].
+    pub fn witness_url(mut self, url: impl Into<String>) -> Builder {
+        self.spec.config.role.witness_url = Some(url.into());
+        self
+    }
+
     /// Joins as a member that never votes, and serves all requests.
     pub fn observer(mut self) -> Builder {
         self.spec.config.role.is_observer = true;
@@ -497,6 +504,13 @@ impl Builder {
     #[doc(hidden)]
     pub fn peer_cuts(mut self, cuts: PeerCuts) -> Builder {
         self.spec.cuts = Some(cuts);
+        self
+    }
+
+    /// Lets a test supply the location of a witness.
+    #[doc(hidden)]
+    pub fn witness_store(mut self, store: Arc<dyn kvorum_witness::Store>) -> Builder {
+        self.spec.witness = Some(store);
         self
     }
 

@@ -7,3 +7,4 @@ pub(crate) mod cluster;
 pub(crate) mod compat;
 pub mod fuzz;
 pub(crate) mod server;
+pub(crate) mod witness;

@@ -12,6 +12,7 @@ use kvorum_types::MemberId;
 use tokio::sync::{oneshot, watch};
 
 use super::builder::Builder;
+use super::witness::WitnessStatus;
 use crate::member::error::{FatalError, StartError};
 use crate::member::lifecycle::{self, Started, Stop};
 use crate::member::spec::MemberSpec;
@@ -151,6 +152,11 @@ impl Server {
     /// The sets of voters that each need a quorum: one, or two during a membership change.
     pub fn voters(&self) -> Vec<BTreeSet<MemberId>> {
         self.consensus().voters()
+    }
+
+    /// This member's view of the witness. None if it has no location for one, and its cluster has none.
+    pub fn witness(&self) -> Option<WitnessStatus> {
+        self.consensus().witness().map(WitnessStatus::of)
     }
 
     /// True while this member's wall clock is over a minute from those of the majority.

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use kvorum_consensus::{Autopilot, Identity, Limits, MemberSetup, Settings, Workers, can_rejoin};
+use kvorum_consensus::{
+    Autopilot, Identity, Limits, MemberSetup, Settings, WitnessSettings, Workers, can_rejoin,
+};
 use kvorum_peer::socket::BoundListener;
 use kvorum_peer::{self as peer, CoreMember, PeerTls, PeerTransport};
 
@@ -99,6 +101,7 @@ impl Opening<'_> {
             leader_priority: config.role.leader_priority,
             auto_promote: config.raft.membership.auto_promote,
             autopilot,
+            witness: self.spec.witness.clone().map(WitnessSettings::new),
             ..Settings::new(identity.member, identity.cluster, identity.initial_members)
         }
     }

@@ -45,6 +45,8 @@ pub(crate) struct MemberSpec {
     pub(crate) logs: Logs,
     /// Lets a test cut the member off from its peers.
     pub(crate) cuts: Option<PeerCuts>,
+    /// The location of the witness, once it is opened. A test may supply one.
+    pub(crate) witness: Option<Arc<dyn kvorum_witness::Store>>,
     pub(crate) relay: Arc<Relay>,
 }
 
@@ -71,6 +73,7 @@ impl MemberSpec {
             services: HostServices::default(),
             logs: Logs::default(),
             cuts: None,
+            witness: None,
             relay: Arc::default(),
             progress: Arc::default(),
             config,

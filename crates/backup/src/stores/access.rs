@@ -10,6 +10,8 @@ pub struct Access {
     pub variables: BTreeMap<String, String>,
     /// True if the cloud's metadata address may be asked for credentials.
     pub uses_instance: bool,
+    /// True if the caller cannot wait for retries, and makes its own.
+    pub fails_fast: bool,
 }
 
 /// The variables of one cloud, by the keys of its builder in `object_store`. Of two with one key, the later counts.
@@ -21,14 +23,18 @@ impl Access {
         let text = |(name, value): (std::ffi::OsString, std::ffi::OsString)| {
             name.into_string().ok().zip(value.into_string().ok())
         };
-        Access { variables: std::env::vars_os().filter_map(text).collect(), uses_instance }
+        Access {
+            variables: std::env::vars_os().filter_map(text).collect(),
+            uses_instance,
+            fails_fast: false,
+        }
     }
 
     #[cfg(test)]
     pub(super) fn of(variables: &[(&str, &str)]) -> Access {
         let variables =
             variables.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
-        Access { variables, uses_instance: false }
+        Access { variables, ..Access::default() }
     }
 
     /// A variable's value, unless it is empty. It is trimmed: a secret that comes from a file often ends in a newline.

@@ -48,7 +48,7 @@ pub(super) fn connect(
     }
     let builder = builder
         .with_container_name(container)
-        .with_retry(retry_config())
+        .with_retry(retry_config(access))
         .with_http_connector(Connector::default());
     Ok(Arc::new(builder.build().map_err(|error| error.to_string())?))
 }

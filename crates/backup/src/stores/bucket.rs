@@ -33,8 +33,8 @@ pub(super) struct Bucket {
 }
 
 impl Bucket {
-    pub(super) fn new(client: ReloadingClient, prefix: Path, executor: Executor) -> Bucket {
-        Bucket { client: Arc::new(client), prefix, executor }
+    pub(super) fn new(client: Arc<ReloadingClient>, prefix: Path, executor: Executor) -> Bucket {
+        Bucket { client, prefix, executor }
     }
 
     fn path(&self, name: &str) -> Path {
@@ -199,7 +199,7 @@ fn has_mark(error: &object_store::Error, marks: &[&str]) -> bool {
     marks.iter().any(|mark| text.contains(mark))
 }
 
-fn failure(error: &object_store::Error, client: &Client) -> Error {
+pub(super) fn failure(error: &object_store::Error, client: &Client) -> Error {
     let mut text = client.describe(&with_cause(error));
     if text.to_ascii_lowercase().contains("checksum") {
         text.push_str("; see AWS_REQUEST_CHECKSUM_CALCULATION");

@@ -14,6 +14,7 @@ use object_store::client::{
 use object_store::{BackoffConfig, ClientConfigKey as Key, ClientOptions, RetryConfig};
 use reqwest::{Certificate, ClientBuilder, NoProxy, Proxy};
 
+use super::access::Access;
 use super::errors::{transport_error, with_cause};
 use super::listing;
 use super::progress::{Progress, ResponseBody};
@@ -32,7 +33,13 @@ const USER_AGENT: &str = concat!("kvorum/", env!("CARGO_PKG_VERSION"));
 // Even the shortest backoffs outlast two seconds of `503 SlowDown`.
 const _: () = assert!(BACKOFF_MIN.as_millis() * RETRIES_MAX as u128 >= 2_000);
 
-pub(super) fn retry_config() -> RetryConfig {
+pub(super) fn retry_config(access: &Access) -> RetryConfig {
+    if access.fails_fast {
+        // One retry at once, for a pooled connection that the server has closed.
+        let pause = Duration::from_millis(1);
+        let backoff = BackoffConfig { init_backoff: pause, max_backoff: 2 * pause, base: 2.0 };
+        return RetryConfig { backoff, max_retries: 1, retry_timeout: RETRY_TIME_MAX };
+    }
     RetryConfig {
         backoff: BackoffConfig { init_backoff: BACKOFF_MIN, max_backoff: BACKOFF_MAX, base: 2.0 },
         max_retries: RETRIES_MAX,

@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures_util::future::{Either, select};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{Notify, watch};
+use tokio::task::JoinHandle;
 
 use crate::error::Error;
 
@@ -87,6 +88,14 @@ impl Executor {
     ) -> Result<T, Error> {
         let joined = self.request(async { tokio::task::spawn_blocking(calls).await })?;
         joined.map_err(|error| Error::Request(error.to_string()))
+    }
+
+    /// Runs a task on the runtime's thread.
+    pub(super) fn spawn<T: Send + 'static>(
+        &self,
+        task: impl Future<Output = T> + Send + 'static,
+    ) -> JoinHandle<T> {
+        self.runtime().spawn(task)
     }
 
     /// Waits a short time for a cleanup, even after a cancellation, and ignores its result.

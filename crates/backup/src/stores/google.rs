@@ -43,7 +43,7 @@ pub(super) fn connect(
     }
     let builder = builder
         .with_bucket_name(bucket)
-        .with_retry(retry_config())
+        .with_retry(retry_config(access))
         .with_http_connector(Connector::default());
     Ok(Arc::new(builder.build().map_err(|error| error.to_string())?))
 }

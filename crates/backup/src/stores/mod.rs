@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `url` | parses a location's URL, and opens its store |
 //! | `folder`, `bucket` | the two implementations of `Store` |
+//! | `witness` | the conditional writes of a witness in either |
 //! | `unfinished` | a folder's object while it is written |
 //! | `client` | a bucket's client, which is built again when a file with credentials changes |
 //! | `s3`, `aws_profile`, `google`, `azure` | the variables and credentials of each cloud |
@@ -29,6 +30,8 @@ mod progress;
 mod s3;
 mod unfinished;
 mod url;
+mod witness;
 
 pub use self::access::Access;
 pub use self::executor::Executor;
+pub use self::witness::open_witness;

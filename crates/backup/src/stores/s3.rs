@@ -25,8 +25,10 @@ pub(super) fn connect(
         builder = builder.with_config(key, value);
     }
     let connector = Connector { certificates: ca_bundle(access, inputs)? };
-    let builder =
-        builder.with_bucket_name(bucket).with_retry(retry_config()).with_http_connector(connector);
+    let builder = builder
+        .with_bucket_name(bucket)
+        .with_retry(retry_config(access))
+        .with_http_connector(connector);
     Ok(Arc::new(builder.build().map_err(|error| error.to_string())?))
 }
 

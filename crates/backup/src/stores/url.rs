@@ -1,5 +1,6 @@
 //! The URL of a location, and the store that it names.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use object_store::path::Path;
@@ -16,11 +17,26 @@ use crate::location::{Location, Store};
 impl Location {
     /// Checks the URL and the credentials. Makes no request.
     pub fn open(url: &str, access: &Access, executor: Executor) -> Result<Location, Error> {
+        let store: Arc<dyn Store> = match Target::open(url, access)? {
+            Target::Folder(root) => Arc::new(Folder::new(root, executor)),
+            Target::Bucket(client, prefix) => Arc::new(Bucket::new(client, prefix, executor)),
+        };
+        Ok(Location::of_store(url, store))
+    }
+}
+
+/// The folder that a URL names, or the client of its bucket with the prefix.
+pub(super) enum Target {
+    Folder(PathBuf),
+    Bucket(Arc<ReloadingClient>, Path),
+}
+
+impl Target {
+    pub(super) fn open(url: &str, access: &Access) -> Result<Target, Error> {
         let Url { scheme, bucket, prefix } = Url::parse(url)?;
         let connect: Connect = match (scheme, bucket.is_empty()) {
             ("file", true) if !prefix.is_root() => {
-                let folder = Folder::new(format!("/{prefix}").into(), executor);
-                return Ok(Location::of_store(url, Arc::new(folder)));
+                return Ok(Target::Folder(format!("/{prefix}").into()));
             }
             ("s3", false) => s3::connect,
             ("gs", false) => google::connect,
@@ -28,8 +44,7 @@ impl Location {
             _ => return Err(bad_url("")),
         };
         let client = ReloadingClient::new(connect, bucket, access).map_err(Error::Setting)?;
-        let store: Arc<dyn Store> = Arc::new(Bucket::new(client, prefix, executor));
-        Ok(Location::of_store(url, store))
+        Ok(Target::Bucket(Arc::new(client), prefix))
     }
 }
 

@@ -80,16 +80,20 @@ fn doubt(context: &Context) -> Option<String> {
     context.member.doubt().filter(|_| context.leader().is_none())
 }
 
-/// True if a member with autopilot, or an observer, has had no leader for an election timeout.
+/// True if a member with autopilot or a witness, or an observer, has had no leader for an election timeout.
 fn is_cut_off(context: &Context) -> bool {
     let config = &context.config;
-    (config.role.autopilot.is_some() || context.is_observer())
+    (config.role.autopilot.is_some() || context.member.has_witness() || context.is_observer())
         && context.member.leaderless_time() >= Some(config.raft.election_timeout)
 }
 
 /// The next step if the autopilot cannot help, as a continuation of an error's text.
 fn quorum_advice(context: &Context) -> &'static str {
     let member = &context.member;
+    // The other side of a cut may take writes, so a force could split the cluster.
+    if member.has_witness() {
+        return "";
+    }
     let mut answering = member.reachable();
     answering.push(member.status().id);
     let lacks_quorum = member.voters().iter().any(|voters| {

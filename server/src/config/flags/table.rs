@@ -123,6 +123,7 @@ pub(crate) static FLAGS: &[Flag] = &[
     Flag::new(Clustering, Number, "autopilot-min-voters", "3", "Number of voters that must remain when a dead one is removed without a spare."),
     Flag::new(Clustering, Time, "autopilot-remove-after", "10m", "Time after which a member that answers nobody is dead; raised to 5 election timeouts."),
     Flag::new(Clustering, Switch, "autopilot-statefulset", "false", "Leave the cluster when the replicas of this pod's StatefulSet are lowered; --name must be that of the pod."),
+    Flag::new(Clustering, Text, "witness-url", "", "Folder or bucket, as for --backup-url, with which half of two or four voters go on. New writes then lack their copy on the others; not in etcd."),
     Flag::new(Clustering, Text, "zone", "", "Zone of this member. The doctor and the autopilot keep the voters' zones apart; not in etcd."),
     Flag::new(Clustering, Text, "node", "", "Machine that runs this member, for the same purpose; not in etcd."),
     Flag::new(Clustering, Switch, "zone-from-node", "false", "Without --zone, use the label topology.kubernetes.io/zone of the Kubernetes node --node."),
@@ -292,6 +293,7 @@ const OWN: &[&str] = &[
     "restore-max-age",
     "root-password-file",
     "service-account-dir",
+    "witness-url",
     "zone",
     "zone-from-node",
 ];

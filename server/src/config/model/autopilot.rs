@@ -75,6 +75,9 @@ pub struct Role {
     pub leader_priority: u32,
     /// True for a member that never votes, and serves all requests.
     pub is_observer: bool,
+    /// The location of a witness, which votes beside an even number of voters. It has the form and the credentials of a
+    /// backup location.
+    pub witness_url: Option<String>,
     /// Its zone. The doctor and the autopilot keep those of the voters apart.
     pub zone: Option<String>,
     /// The machine that runs it, for the same purpose.
@@ -91,6 +94,7 @@ impl Default for Role {
             autopilot: None,
             leader_priority: DEFAULT_LEADER_PRIORITY,
             is_observer: false,
+            witness_url: None,
             zone: None,
             node: None,
             reads_zone_from_node: false,
@@ -134,6 +138,7 @@ pub(crate) fn read(
         leader_priority: priority
             .map_or(DEFAULT_LEADER_PRIORITY, |it| u32::try_from(it).unwrap_or(u32::MAX)),
         is_observer: settings.switch("observer")?,
+        witness_url: settings.text("witness-url").map(str::to_owned),
         zone: domain("zone"),
         node: domain("node"),
         reads_zone_from_node: settings.switch("zone-from-node")?,

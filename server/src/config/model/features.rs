@@ -13,7 +13,13 @@ struct Requirement {
     is_set: fn(&MemberConfig) -> bool,
 }
 
-const REQUIREMENTS: [Requirement; 7] = [
+const REQUIREMENTS: [Requirement; 8] = [
+    Requirement {
+        flags: "--witness-url",
+        feature: "backup",
+        is_compiled: cfg!(feature = "backup"),
+        is_set: |config| config.role.witness_url.is_some(),
+    },
     Requirement {
         flags: "--backup-url and --restore-from",
         feature: "backup",
@@ -95,6 +101,7 @@ mod tests {
     #[test]
     fn a_setting_without_its_feature_is_refused_with_both_names() {
         for (line, flag, feature) in [
+            ("--witness-url file:///witness", "--witness-url", "backup"),
             ("--backup-url file:///backups", "--backup-url", "backup"),
             ("--console read", "--console", "console"),
             ("--enable-grpc-gateway", "--enable-grpc-gateway", "gateway"),

@@ -32,3 +32,7 @@ impl Backups {
         match *self.0 {}
     }
 }
+
+pub(super) fn open_witness(_: &mut MemberSpec) -> Result<(), StartError> {
+    Ok(())
+}

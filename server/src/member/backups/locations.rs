@@ -3,6 +3,8 @@
 use kvorum_backup::{Access, AutomaticRestore, Error, Executor, Identities, Location};
 
 use crate::config::{BackupOptions, MemberConfig};
+use crate::member::error::StartError;
+use crate::member::spec::MemberSpec;
 
 pub(super) fn open(
     url: &str,
@@ -10,6 +12,20 @@ pub(super) fn open(
     executor: &Executor,
 ) -> Result<Location, Error> {
     Location::open(url, &Access::of_process(options.uses_instance_credentials), executor.clone())
+}
+
+/// Opens the location of `--witness-url`, without a request. It gets its own thread, which no upload delays.
+pub(in crate::member) fn open_witness(spec: &mut MemberSpec) -> Result<(), StartError> {
+    let Some(url) = &spec.config.role.witness_url else { return Ok(()) };
+    let access = Access::of_process(spec.config.backup.uses_instance_credentials);
+    let executor = Executor::new().map_err(StartError::Thread)?;
+    let store = kvorum_backup::open_witness(url, access, executor);
+    spec.witness = Some(store.map_err(refused("--witness-url"))?);
+    Ok(())
+}
+
+pub(super) fn refused(flag: &'static str) -> impl Fn(Error) -> StartError {
+    move |error| StartError::DataDir { path: flag.into(), source: error.into() }
 }
 
 /// The location of `--restore-from`. None without the flag, or if it names a file.

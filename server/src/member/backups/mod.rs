@@ -10,4 +10,5 @@ mod source;
 mod threads;
 mod uploads;
 
+pub(super) use self::locations::open_witness;
 pub(super) use self::threads::{Backups, PendingBackups};

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use kvorum_backup::{Error, Executor, Location, Recipients, Retention, UploadOptions};
+use kvorum_backup::{Executor, Location, Recipients, Retention, UploadOptions};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tracing::warn;
 
 use super::checks::Checks;
-use super::locations;
+use super::locations::{self, refused};
 use super::monitor::{LocalMember, Monitor};
 use super::uploads::{LastUpload, Uploads};
 use crate::api::components::Components;
@@ -132,8 +132,4 @@ impl Drop for Backups {
         // A panic has been printed, and the age of the backups has shown it since.
         self.threads.drain(..).for_each(|thread| drop(thread.join()));
     }
-}
-
-fn refused(flag: &'static str) -> impl Fn(Error) -> StartError {
-    move |error| StartError::DataDir { path: flag.into(), source: error.into() }
 }

@@ -24,7 +24,7 @@ use crate::config::MemberConfig;
 use crate::limits::descriptors::Descriptors;
 use crate::limits::memory::{Memory, MemoryLimit};
 use crate::limits::space;
-use crate::member::backups::PendingBackups;
+use crate::member::backups::{PendingBackups, open_witness};
 use crate::member::build::{Built, build};
 use crate::member::deployment::Deployment;
 use crate::member::dirs::Dirs;
@@ -57,6 +57,7 @@ impl Running {
         spec.config.check_backup()?;
         let deployment = Deployment::of(&spec.config)?;
         let backups = PendingBackups::of(&spec)?;
+        open_witness(&mut spec)?;
         let password_file = PasswordFile::open(&spec.config.auth)?;
         let (metrics, registry) = Metrics::new();
         metrics.features.show(&spec.config.maintenance.corruption_checks);

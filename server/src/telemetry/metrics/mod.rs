@@ -35,6 +35,7 @@ mod resources;
 mod sampled;
 mod samples;
 mod thread;
+mod witness;
 
 pub(crate) use calls::{CallMetrics, MethodMetrics, OpenCall};
 pub(crate) use disk::observe_disk;

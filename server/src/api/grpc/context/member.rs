@@ -43,6 +43,10 @@ impl GuardedMember {
         self.0.doubt()
     }
 
+    pub(crate) fn has_witness(&self) -> bool {
+        self.0.witness().is_some_and(|state| state.has_vote)
+    }
+
     pub(crate) fn tls_wait(&self) -> Option<String> {
         self.0.tls_wait()
     }
