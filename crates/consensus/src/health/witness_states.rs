@@ -39,8 +39,7 @@ impl<E: Environment> Health<E> {
             is_usable: knowledge.written_at.is_some() && fault.is_none(),
             is_reverted: knowledge.is_reverted,
             fault: fault.map(|fault| fault.to_string()),
-            // That is Raft's time limit for a vote.
-            is_slow: knowledge.round_trip >= self.raft.election_timeout() / 2,
+            is_slow: knowledge.is_slow,
             request_count: knowledge.request_count,
         })
     }

@@ -39,4 +39,5 @@ mod store_room;
 mod sync_reports;
 mod transfers;
 mod watchdog;
+mod witness;
 mod writes;

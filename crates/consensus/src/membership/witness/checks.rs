@@ -29,14 +29,13 @@ impl<E: Environment> WitnessTasks<E> {
             if checked.replace(id) != Some(id) {
                 retry.reset();
             }
-            let written_at = {
-                let mut knowledge = self.raft.witness.knowledge.lock();
-                knowledge.select(id);
-                knowledge.written_at.filter(|_| knowledge.fault.is_none())
-            };
+            let witness = &self.raft.witness;
+            witness.knowledge.lock().select(id);
+            let written_at = witness.knowledge.lock().written_at;
             let is_due = self.time_since(written_at).is_none_or(|ago| ago >= interval);
-            if is_due && retry.is_due(self.raft.now()) {
-                retry.record(self.touch(id).await.is_ok(), self.raft.now());
+            if (is_due || witness.is_suspect()) && retry.is_due(self.raft.now()) {
+                let has_passed = self.touch(id).await.is_ok() && !witness.is_suspect();
+                retry.record(has_passed, self.raft.now());
             }
         }
     }
@@ -120,7 +119,8 @@ impl<E: Environment> WitnessTasks<E> {
     }
 
     fn reason_to_wait(&self, fault: Option<&Fault>) -> Option<String> {
-        self.raft.witness_id()?;
+        let may_stand = self.raft.is_admitted() && self.raft.voters().contains(&self.raft.id);
+        self.raft.witness_id().filter(|_| may_stand)?;
         if self.raft.leader().is_some() {
             self.raft.witness.knowledge.lock().refusal = None;
             return None;

@@ -87,8 +87,7 @@ impl<E: Environment> WitnessTasks<E> {
         }
         let is_acknowledging = witness.hold.is(history.tenure, Phase::Acknowledging);
         // A peer may have seen the late write of an earlier leader, or a record that has gone back.
-        let is_in_doubt = !is_acknowledging
-            && (witness.holder().is_some() || witness.knowledge.lock().is_reverted);
+        let is_in_doubt = !is_acknowledging && (witness.holder().is_some() || witness.is_suspect());
         Facts {
             followers,
             is_acknowledging,
@@ -191,7 +190,7 @@ impl<E: Environment> WitnessTasks<E> {
     async fn release(&self, last: Position, history: &mut History) {
         let result = self.write(Request::Release { last }, history).await;
         self.raft.witness.hold.set(history.tenure, Phase::Idle);
-        history.others.record(result.is_ok(), self.raft.now());
+        history.others.record(result.is_ok() && !self.raft.witness.is_suspect(), self.raft.now());
         history.holds.reset();
         let is_unusable = matches!(
             result,

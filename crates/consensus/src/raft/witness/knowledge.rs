@@ -67,8 +67,8 @@ pub(crate) struct Knowledge {
     pub(crate) refusal: Option<Refusal>,
     /// The reason why this member must not ask for the witness now.
     pub(crate) ban: Option<Fault>,
-    /// The time that the last answer took.
-    pub(crate) round_trip: Duration,
+    /// True if the last answer took longer than Raft waits for a vote.
+    pub(crate) is_slow: bool,
     pub(crate) request_count: u64,
 }
 

@@ -53,6 +53,12 @@ impl Witness {
         self.knowledge.lock().seen.holder
     }
 
+    /// True if the last request has failed or was slow, so that the next check is due early.
+    pub(crate) fn is_suspect(&self) -> bool {
+        let knowledge = self.knowledge.lock();
+        knowledge.fault.is_some() || knowledge.is_slow || knowledge.is_reverted
+    }
+
     /// The member that answers for the witness, and so counts twice in a quorum.
     pub(crate) fn stand_in(&self) -> Option<MemberId> {
         match self.hold.phase() {

@@ -44,7 +44,7 @@ impl Witness {
         let timed_out = |_| StoreError::Failed(format!("no answer within {time_limit:?}"));
         let answer = R::timeout(time_limit, store.call(&id.name(self.cluster), call)).await;
         let stored = answer.map_err(timed_out)??;
-        self.knowledge.lock().round_trip = self.clock.now().saturating_sub(sent_at);
+        self.knowledge.lock().is_slow = self.clock.now() >= sent_at + self.election_timeout / 2;
         Ok(stored)
     }
 
@@ -56,7 +56,11 @@ impl Witness {
         last: Position,
     ) -> Result<(), WitnessError> {
         let request = Request::Vote { last };
-        self.permit(id, request)?;
+        // A member that a forced one excludes still reads: it must not yield if it is the holder.
+        match self.permit(id, request) {
+            Ok(()) | Err(Fault::Excluded(_)) => {}
+            Err(fault) => return Err(fault.into()),
+        }
         let asking = async {
             let current = self.current::<R>(id, self.election_timeout).await?;
             self.next(id, &current.record, term, request).map(drop)

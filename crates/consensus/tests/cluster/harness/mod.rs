@@ -50,6 +50,7 @@ pub struct Plan {
     /// With a reserve, each member watches its disk as in a server.
     pub reserve_bytes: u64,
     pub mvcc: kvorum_mvcc::Config,
+    pub has_witness: bool,
     pub adjust: fn(&mut Settings),
 }
 
@@ -63,6 +64,7 @@ impl Plan {
             tail_bytes: 32 << 20,
             reserve_bytes: 0,
             mvcc: kvorum_mvcc::Config::default(),
+            has_witness: false,
             adjust: |_| {},
         }
     }

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use kvorum_consensus::Channel;
 use kvorum_proto::peer;
 use kvorum_proto::peer::message::Body;
+use kvorum_simulation::location::{Location, Trouble};
 use kvorum_simulation::machine_id::MachineId;
 use kvorum_simulation::profile::Profile;
 use kvorum_simulation::workload::connection::ClientWorld;
@@ -87,6 +88,15 @@ fn way(from: MemberId, to: MemberId) -> Way {
 }
 
 impl Network {
+    /// The location of the witness.
+    pub fn location(&self) -> Location {
+        self.world.location().clone()
+    }
+
+    pub fn disturb_location(&self, id: MemberId, trouble: Trouble) {
+        self.location().disturb(self.machine_of(id), trouble);
+    }
+
     pub(super) fn machine_of(&self, id: MemberId) -> MachineId {
         MachineId(id.0 + if self.is_for_copies { COPIES } else { 0 })
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use kvorum_consensus::{
-    DiskWatch, Disks, FatalError, Identity, MemberSetup, ProposeError, StartError,
+    DiskWatch, Disks, FatalError, Identity, MemberSetup, ProposeError, StartError, WitnessSettings,
 };
 use kvorum_disk::{Disk, FaultyDisk};
 use kvorum_simulation::world::{Endpoint, SimMember, WorkerTask};
@@ -53,6 +53,8 @@ impl Node {
         let disks = Some(disks).filter(|_| plan.reserve_bytes > 0);
         let adjust = |start: &mut MemberSetup<Endpoint>| {
             start.settings = plan.settings(id);
+            let store = network.location().store_of(network.machine_of(id));
+            start.settings.witness = plan.has_witness.then(|| WitnessSettings::new(store));
             start.disk = disks.as_ref().map_or(mounted, Disks::disk);
             start.mvcc = plan.mvcc.clone();
             start.wal = plan.wal(&start.wal);

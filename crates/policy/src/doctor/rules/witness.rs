@@ -20,11 +20,23 @@ pub(crate) fn check(facts: &Facts, findings: &mut Findings) {
         let remedy = "it gets one with two or four voters; otherwise drop --witness-url";
         return findings.add(Warning, "witness-no-vote", None, evidence, remedy);
     }
+    let count_before = findings.0.len();
     if let Some(holder) = facts.holder() {
         check_hold(facts, holder, &voters, findings);
     }
     for voter in voters.into_iter().filter(|it| it.report().is_some()) {
         check_access(facts, voter, findings);
+    }
+    if findings.0.len() == count_before && facts.commits() && !is_ready(facts) {
+        let evidence = match (facts.has_witness(), facts.holder()) {
+            (false, _) => "the witness has no vote yet: all voters have to write its record first",
+            (true, Some(_)) => {
+                "the witness is not released yet, so the cluster still needs its holder"
+            }
+            (true, None) => "not all voters have checked the witness yet",
+        };
+        let remedy = "that takes seconds once all voters run; stop no member until then";
+        findings.add(Warning, "witness-pending", None, evidence, remedy);
     }
 }
 

@@ -53,6 +53,18 @@ fn one_voter_that_cannot_use_the_witness_ends_the_tolerance() {
     }
 }
 
+/// Four voters tolerate one loss without the witness, so no other finding shows that they cannot lose a zone.
+#[test]
+fn a_witness_that_does_not_count_yet_is_reported() {
+    let delays: [fn(&mut WitnessState); 3] =
+        [|it| it.has_vote = false, |it| it.is_usable = false, |it| it.holder = Some(0)];
+    for delay in delays {
+        let mut view = with_witness(healthy(4));
+        (0..4).for_each(|member| delay(state(&mut view, member)));
+        assert_eq!(kinds(&view), ["Warning witness-pending"]);
+    }
+}
+
 #[test]
 fn a_hold_is_critical_and_only_the_other_disk_may_be_given_up() {
     let mut view = with_witness(side(2, &[0]));
