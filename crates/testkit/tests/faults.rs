@@ -167,3 +167,17 @@ fn a_failed_test_shows_the_state_and_the_log_of_each_member() {
         assert!(shown.contains(wanted), "{wanted:?} is missing in:\n{shown}");
     }
 }
+
+#[tokio::test]
+async fn with_a_witness_either_of_two_members_goes_on() {
+    let mut cluster = Cluster::of(2).witness().in_memory().dump_on_failure().start().await;
+    for (lost, left) in [(0, 1), (1, 0)] {
+        cluster.cut_witness(lost);
+        cluster.partition(&[0], &[1]);
+        assert_eq!(cluster.wait_leader().await, left);
+        cluster.client_of(left).put("survivor", left.to_string()).await.unwrap();
+        cluster.heal();
+        cluster.wait_witness().await;
+        cluster.wait_synced().await;
+    }
+}

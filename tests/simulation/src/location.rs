@@ -138,6 +138,16 @@ impl Location {
         history.last().copied().filter(|_| !state.damaged.contains(name))
     }
 
+    /// True if the stored record is the newest that was ever written. A holder mends one that was put back.
+    pub fn is_newest(&self, id: WitnessId) -> bool {
+        let state = self.0.lock();
+        state.histories.iter().filter(|(name, _)| id_of(name) == id).any(|(name, history)| {
+            let stored = state.execute(MachineId(0), name, Call::Read).ok().flatten();
+            let newest = history.iter().max_by_key(|record| record.counter);
+            stored.map(|it| it.text) == newest.map(Record::encode)
+        })
+    }
+
     /// Puts a record back to its last state without a holder before `counter`. Deletes it if there is none.
     pub fn put_back(&self, id: WitnessId, counter: u64) {
         let mut state = self.0.lock();

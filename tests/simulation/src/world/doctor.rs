@@ -76,7 +76,7 @@ impl World {
         let voter_count = self.roster().iter().filter(|member| !member.is_learner).count();
         match finding.kind {
             "witness-no-vote" => !voter_count.is_multiple_of(2),
-            "witness-unusable" => !kind.is_sound(),
+            "witness-unusable" | "witness-pending" => !kind.is_sound(),
             "no-tolerance" => !kind.is_sound() && voter_count == 2,
             _ => false,
         }

@@ -38,10 +38,12 @@ impl World {
         initial.into_iter().any(is_reliable)
     }
 
-    /// True if no member has a log yet, and none has lost its disk. Then one initial member may.
+    /// True if no member has a log yet, and none has lost its disk. Then one initial member may, unless it is half of
+    /// a cluster that is yet to get its witness.
     pub fn is_bootstrapping(&self) -> bool {
         let state = self.state();
-        state.logs.applied.is_none() && !state.faults.contains_key("wiped")
+        let is_half = self.profile().switches.witness.is_some() && self.profile().member_count == 2;
+        !is_half && state.logs.applied.is_none() && !state.faults.contains_key("wiped")
     }
 
     fn keeps_quorum_without(&self, id: MachineId, remaining_min: usize) -> bool {

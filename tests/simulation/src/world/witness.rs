@@ -147,7 +147,7 @@ impl World {
                     && it.is_usable
                     && !it.is_slow
                     && it.holder.is_none()
-                    && self.location().intact(WitnessId(it.id)).is_some()
+                    && self.location().is_newest(WitnessId(it.id))
             })
         };
         voters.iter().all(can_use)

@@ -10,3 +10,4 @@ mod script;
 mod seeds;
 mod shrinking;
 mod starts;
+mod witness;
