@@ -5,7 +5,7 @@ image: ""
 imagePullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# The voters: 3, 5 or 7, or 1 for development.
+# The voters: 3, 5 or 7; 2 or 4 with witness.url; or 1 for development.
 replicas: 3
 # Members without a vote, behind a service of their own.
 observers: 0
@@ -67,6 +67,11 @@ backup:
   instanceCredentials: false
   # Public keys of age.
   recipients: []
+
+witness:
+  # A location as in backup.url, with the credentials under `backup`. With it, half of 2 or 4 voters go on.
+  # New writes then lack their copy on the others: read docs/operate/witness.md.
+  url: ""
 
 restore:
   # A location, or the absolute path of a backup file. It counts only while all volumes are empty.

@@ -26,6 +26,14 @@ class Values(Case):
         one = Manifest(MINIMAL, "replicas=1").voters
         self.assertEqual({**one, "replicas": 7}, Manifest(MINIMAL, "replicas=7").voters)
 
+    def test_an_even_size_needs_a_witness(self) -> None:
+        for replicas in (2, 4):
+            manifest = Manifest(MINIMAL, f"replicas={replicas},witness.url=s3://a/b")
+            self.assertEqual(manifest.voters["replicas"], replicas)
+            self.assertIn("--witness-url=s3://a/b", manifest.container["args"])
+            self.assert_refused("witness.url", MINIMAL, f"replicaCount={replicas}")
+        self.assert_refused("shared volume", MINIMAL, "replicas=2,witness.url=file:///a")
+
     def test_a_pod_serves_until_the_service_has_dropped_it(self) -> None:
         def delay(version: str, *settings: str) -> object:
             return Manifest(MINIMAL, f"--kube-version={version}", *settings).container.get("lifecycle")

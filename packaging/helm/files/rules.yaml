@@ -26,6 +26,26 @@ groups:
           description: >-
             The newest saved revision of {{ $labels.job }} is {{ $value | humanizeDuration }} old. The leader's log has the cause.
 
+      - alert: KvorumWitnessHeld
+        expr: |
+          kvorum_witness_held > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: New writes are on only half of the voters' disks.
+          description: '{{ $labels.instance }} goes on with the witness. Keep its disk, and start or replace the other members.'
+
+      - alert: KvorumWitnessUnusable
+        expr: |
+          kvorum_witness_unusable > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: A voter cannot use the witness, so the loss of another may stop the cluster.
+          description: '`kvorumctl doctor` names the fault of {{ $labels.instance }}.'
+
       - alert: KvorumAlarm
         # The alarm of this made-up member only records that a live migration runs.
         expr: |

@@ -13,6 +13,12 @@
 {{- if and (hasPrefix "file:" .backup.url) (not .extraVolumeMounts) -}}
   {{- fail "a backup.url with file:// needs a shared volume in extraVolumes and extraVolumeMounts" -}}
 {{- end -}}
+{{- if and (has (include "kvorum.replicas" $ | int) (list 2 4)) (not (.witness).url) -}}
+  {{- fail "2 or 4 replicas need witness.url: without it they tolerate no more faults than 1 or 3" -}}
+{{- end -}}
+{{- if and (hasPrefix "file:" ((.witness).url | default "")) (not .extraVolumeMounts) -}}
+  {{- fail "a witness.url with file:// needs a shared volume in extraVolumes and extraVolumeMounts" -}}
+{{- end -}}
 {{- if and .tls.enabled (eq (empty .tls.existingSecret) (empty .tls.issuerRef)) -}}
   {{- fail "tls.enabled needs either tls.existingSecret or tls.issuerRef" -}}
 {{- end -}}

@@ -55,6 +55,9 @@
 {{- if .Values.backup.instanceCredentials }}
 - --backup-instance-credentials
 {{- end }}
+{{- with (.Values.witness).url }}
+- {{ printf "--witness-url=%s" . | quote }}
+{{- end }}
 {{- with .Values.restore.from }}
 - {{ printf "--restore-from=%s" . | quote }}
 {{- end }}
