@@ -112,6 +112,7 @@ kubernetes: ## Runs the API server's storage tests on kvorum, and moves a real c
 	tests/kubernetes/moves
 	tests/kubernetes/quota
 	tests/kubernetes/recovery
+	tests/kubernetes/witness
 
 helm: helm-lint ## Puts the Helm chart through its life on real kubelets, as root.
 	$(TEST_PROGRAMS)
@@ -138,7 +139,7 @@ clean-peers: ## Removes the programs that tests and benchmarks have fetched.
 
 ##@ What operators do
 
-.PHONY: operations upgrade console s3
+.PHONY: operations upgrade console s3 witness
 
 operations: ## Types the commands of docs/operate/operations.md, without and with users and TLS, with a real etcd for the migrations.
 	$(TEST_PROGRAMS)
@@ -149,6 +150,13 @@ s3: ## Backs up to SeaweedFS, through a proxy with faults, and to Azurite, and r
 	$(TEST_PROGRAMS)
 	weed=$$(tests/backups/fetch-seaweedfs) && azurite=$$(tests/backups/fetch-azurite) && \
 		PATH="$$PATH:$$weed:$$azurite" $(ISOLATE) tests/backups/run
+
+witness: N = 7
+witness: ## Kills, cuts and wipes members with a witness in SeaweedFS N times, under Go's client (N=7).
+	$(TEST_PROGRAMS)
+	GOWORK=off go mod download -C tests/compat/go-client
+	weed=$$(tests/backups/fetch-seaweedfs) && azurite=$$(tests/backups/fetch-azurite) && \
+		PATH="$$PATH:$$weed:$$azurite" $(ISOLATE) tests/witness/run --rounds $(N)
 
 upgrade: ## Replaces the members of a cluster of each released version one by one by today's, and back, under load.
 	tests/upgrade/run

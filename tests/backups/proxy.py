@@ -23,6 +23,7 @@ class Fault(Enum):
     HANG = "waits until the rule is another"
     FORBID = "answers 403"
     ODD_KEYS = "adds keys that are no valid paths to a listing"
+    IGNORE_CONDITIONS = "drops If-Match and If-None-Match, and the signature that covers them"
     STALL = "sends half of the answer, and waits until the client closes the connection"
 
 
@@ -94,6 +95,9 @@ class Handler(http.server.BaseHTTPRequestHandler):
         self.close_connection = fault in (Fault.BREAK, Fault.LOSE_ANSWER)
         if fault == Fault.BREAK:
             return
+        if fault == Fault.IGNORE_CONDITIONS:
+            for name in ("If-Match", "If-None-Match", "Authorization"):
+                del self.headers[name]
         connection = http.client.HTTPConnection("127.0.0.1", self.server.target_port, timeout=TIMEOUT_SECONDS)
         connection.request(self.command, self.path, body, dict(self.headers))
         answer = connection.getresponse()
