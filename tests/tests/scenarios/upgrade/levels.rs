@@ -39,10 +39,9 @@ async fn embed(cluster: &Cluster, member: usize) -> Server {
     server
 }
 
-/// Requests the newest level until the members have announced the levels that they support.
-async fn raise(server: &Server) -> Result<(), ProposeError> {
-    let request =
-        RaiseLevel { level: CLUSTER_VERSION_MAX, ..RaiseLevel::default() }.encode_to_vec();
+/// Requests a level until the members have announced the levels that they support.
+async fn raise(server: &Server, level: u32) -> Result<(), ProposeError> {
+    let request = RaiseLevel { level, ..RaiseLevel::default() }.encode_to_vec();
     loop {
         #[expect(
             deprecated,
@@ -67,7 +66,9 @@ async fn the_level_waits_for_the_last_member_and_then_shuts_the_old_version_out(
     cluster.endpoint(0).put("before", "1").await.expect("a put");
     cluster.stop(2).await;
     let server = embed(&cluster, 2).await;
-    let refused = raise(&server).await.expect_err("two members are of the released version");
+    let refused = raise(&server, CLUSTER_VERSION_MAX)
+        .await
+        .expect_err("two members are of the released version");
     eprintln!("while they are of two versions: {refused}");
     assert!(matches!(refused, ProposeError::MemberTooOld { .. }), "{refused}");
     for member in [0, 1] {
@@ -75,7 +76,7 @@ async fn the_level_waits_for_the_last_member_and_then_shuts_the_old_version_out(
         versions.choose(member, Version::New);
         cluster.restart(member).await;
     }
-    raise(&server).await.expect("all members are of today's version");
+    raise(&server, CLUSTER_VERSION_MAX).await.expect("all members are of today's version");
     server.stop().await.expect("the member ends well");
     versions.choose(2, Version::New);
     cluster.restart(2).await;
@@ -99,14 +100,14 @@ async fn the_level_waits_for_the_last_member_and_then_shuts_the_old_version_out(
 #[ignore = "needs the released version: make upgrade"]
 async fn a_level_that_the_release_supports_is_raised_while_its_members_run() {
     let versions = Versions::new();
-    if !versions.old_supports(CLUSTER_VERSION_MAX) {
-        return eprintln!("skipped: the release lacks the newest level");
-    }
+    let Some(level) = (1..=CLUSTER_VERSION_MAX).rfind(|level| versions.old_supports(*level)) else {
+        return eprintln!("skipped: the release has no levels");
+    };
     let mut cluster = start(&versions).await;
     cluster.stop(2).await;
     let server = embed(&cluster, 2).await;
-    raise(&server).await.expect("all members support the level");
-    assert_eq!(server.cluster_version(), CLUSTER_VERSION_MAX);
+    raise(&server, level).await.expect("all members support the level");
+    assert_eq!(server.cluster_version(), level);
     server.stop().await.expect("the member ends well");
     cluster.restart(2).await;
     cluster.endpoint(2).put("after", "1").await.expect("the release serves at that level");
