@@ -36,10 +36,10 @@ impl World {
             return machines.into_iter().for_each(|id| self.start(id));
         };
         self.note_fault("forced rightly: done", survivor);
-        // With the witness, half of the voters are a quorum, which rightly goes on if it misses the forced member.
-        let has_witness = self.state().may_have_witness();
-        let is_minority =
-            !has_witness && self.known_voters().iter().all(|voters| voters.len() != 1);
+        // The operator deletes the witness's record, as the docs say. A holder would wait for a person.
+        self.location().records().iter().for_each(|(id, _)| self.location().put_back(*id, 0));
+        let is_minority = !self.remembers_holding(returning)
+            && self.known_voters().iter().all(|voters| voters.len() != 1);
         let returns = is_minority && (self.has_autopilot() || self.knows_voter(returning, member));
         for id in machines.into_iter().filter(|id| *id != survivor) {
             let former: Option<MemberId> = self.member_id(id);

@@ -68,11 +68,22 @@ impl World {
         self.location().put_back(id, counter.unwrap_or(0));
     }
 
-    fn saved_counter(&self, id: MachineId, witness: WitnessId) -> Option<u64> {
+    /// True if a member's disk says that it holds the witness.
+    pub(super) fn remembers_holding(&self, id: MachineId) -> bool {
+        let saved = self.saved_record(id).zip(self.member_id(id));
+        saved.is_some_and(|(text, member)| text.ends_with(&format!(" {member}\n")))
+    }
+
+    /// The file with the last holder that a member has seen, as it would be after a power loss.
+    fn saved_record(&self, id: MachineId) -> Option<String> {
+        self.profile().switches.witness?;
         let disk = self.on_disk(id, |disk| disk.fork())?;
         disk.power_loss_taking_all();
-        let text = String::from_utf8(disk.contents(&Path::new(DATA_DIR).join("witness")).ok()?);
-        let text = text.ok()?;
+        String::from_utf8(disk.contents(&Path::new(DATA_DIR).join("witness")).ok()?).ok()
+    }
+
+    fn saved_counter(&self, id: MachineId, witness: WitnessId) -> Option<u64> {
+        let text = self.saved_record(id)?;
         let counter = text.strip_prefix(&witness.to_string())?.split_whitespace().next()?;
         u64::from_str_radix(counter, 16).ok()
     }
