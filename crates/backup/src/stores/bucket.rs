@@ -222,7 +222,7 @@ mod tests {
     fn bucket() -> Bucket {
         let connect = |_: &str, _: &Access, _: &mut _| Ok(Arc::new(InMemory::new()) as _);
         let client = ReloadingClient::new(connect, "bucket", &Access::default()).unwrap();
-        Bucket::new(client, Path::from("kv"), Executor::new().unwrap())
+        Bucket::new(Arc::new(client), Path::from("kv"), Executor::new().unwrap())
     }
 
     #[test]
