@@ -27,7 +27,7 @@ pub trait Disk: Send + Sync + 'static {
     /// Removes a directory and everything in it. Nobody may be reading it any more. Durable on return.
     fn remove_dir_all(&self, path: &Path) -> io::Result<()>;
 
-    /// The names in a directory, sorted.
+    /// The names in a directory, sorted. Bytes that are not UTF-8 are replaced: no such file is ours.
     fn list(&self, dir: &Path) -> io::Result<Vec<String>>;
 
     /// True if a file or directory with this path exists.

@@ -144,11 +144,7 @@ impl Disk for RealDisk {
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
         for entry in with_descriptor(|| fs::read_dir(dir))? {
-            let name = entry?.file_name().into_string().map_err(|name| {
-                let text = format!("{} holds {name:?}, which is not UTF-8", dir.display());
-                io::Error::new(io::ErrorKind::InvalidData, text)
-            })?;
-            names.push(name);
+            names.push(entry?.file_name().to_string_lossy().into_owned());
         }
         names.sort_unstable();
         Ok(names)
