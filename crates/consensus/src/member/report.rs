@@ -211,7 +211,7 @@ impl<E: Environment> Member<E> {
     }
 
     fn raft_state(&self, progress: Progress, reachable: &[MemberId]) -> RaftState {
-        let Components { raft, health, writer, .. } = &*self.inner;
+        let Components { raft, health, writer, snapshots, .. } = &*self.inner;
         let status = self.status();
         let last = raft.log_end().max(raft.reader.applied());
         let voters = self.voters().into_iter();
@@ -232,6 +232,7 @@ impl<E: Environment> Member<E> {
             wait: (!raft.is_admitted()).then(wait),
             split_from: split_from.map(|id| id.0).collect(),
             is_disk_full: health.is_disk_full(),
+            cannot_store_snapshot: snapshots.incoming.try_lock().is_ok_and(|it| it.keeps_failing()),
             // From a leader this means all puts. With a full log it still appends those of followers for a while.
             refuses_puts: writer.refuses_puts() || (raft.log.is_full() && !status.is_leader),
         }

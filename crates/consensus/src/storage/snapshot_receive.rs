@@ -9,6 +9,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kvorum_disk::is_out_of_space;
 use kvorum_machine::{Checkpoint, CheckpointReceiver, SnapshotBase};
 use kvorum_mvcc::disk_bytes_max;
 use kvorum_proto::peer;
@@ -34,6 +35,8 @@ pub(crate) struct Incoming {
     partial: Option<PartialSnapshot>,
     /// True after an incremental snapshot was unusable. The next one must be a full snapshot.
     needs_whole: bool,
+    /// The number of snapshots in a row that could not be stored although there was space.
+    failure_count: u32,
 }
 
 /// The chunks of a snapshot that were checked and written.
@@ -48,6 +51,15 @@ struct PartialSnapshot {
 }
 
 impl Incoming {
+    /// One failure may be that of an increment that does not fit.
+    pub(crate) fn keeps_failing(&self) -> bool {
+        self.failure_count > 1
+    }
+
+    fn note_failure(&mut self, error: &io::Error) {
+        self.failure_count += u32::from(!is_out_of_space(error.kind()));
+    }
+
     /// Receives a checkpoint, beginning where an earlier transfer of it broke off. The disk must keep `left_bytes` free
     /// beside it.
     pub(crate) async fn receive<R: Runtime>(
@@ -89,13 +101,15 @@ impl Incoming {
             let last = chunk.last;
             // Set in advance, so that after any error below, an increment is retried as a full snapshot.
             let needed_whole = std::mem::replace(&mut self.needs_whole, is_increment);
-            partial = write(partial, chunk, transfers).await?;
+            partial =
+                write(partial, chunk, transfers).await.inspect_err(|it| self.note_failure(it))?;
             if last {
-                let (checkpoint, sync_took) =
-                    with_acks::<R, _>(tx, finish(partial, transfers)).await??;
+                let finished = with_acks::<R, _>(tx, finish(partial, transfers)).await?;
+                let (checkpoint, sync_took) = finished.inspect_err(|it| self.note_failure(it))?;
                 let took = transfers.clock.now().saturating_sub(begun);
                 transfers.observers.report_save(SnapshotSaved { took, sync_took });
                 self.needs_whole = false;
+                self.failure_count = 0;
                 return Ok(checkpoint);
             }
             self.needs_whole = needed_whole;

@@ -162,6 +162,9 @@ pub struct RaftState {
     /// True if it refuses puts, because of its own disk or those of the quorum.
     #[prost(bool, tag = "12")]
     pub refuses_puts: bool,
+    /// True if it has failed to store several snapshots in a row, and not for lack of space.
+    #[prost(bool, tag = "13")]
+    pub cannot_store_snapshot: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VoterSet {

@@ -51,7 +51,7 @@ pub(super) fn recovery<'a>(
             State::Stalled if !facts.commits() && facts.leader().is_none() => {}
             State::NoLeader | State::Waiting(_) | State::Unchecked => {}
             // A restart would begin the transfer anew.
-            _ if needs_snapshot(facts, member) => {}
+            _ if needs_snapshot(facts, member) && !cannot_store_snapshot(member) => {}
             _ => to_restart.push(target.clone()),
         }
         if member.state != State::NotSyncing {
@@ -132,6 +132,9 @@ fn stopped(facts: &Facts, member: &Member, findings: &mut Findings) {
     let symptom = match member.state {
         State::NotSyncing => "its disk syncs nothing",
         _ if member.is_disk_full() => "its disk is full, and it applies nothing",
+        _ if needs_snapshot(facts, member) && cannot_store_snapshot(member) => {
+            "it cannot store the leader's snapshot, so its disk may have failed"
+        }
         _ if needs_snapshot(facts, member) => {
             "it applies nothing until the leader's snapshot has arrived"
         }
@@ -199,6 +202,10 @@ fn is_disk_suspect(facts: &Facts, member: &Member) -> bool {
     let indexes = member.report().zip(member.raft());
     indexes.is_some_and(|(report, raft)| report.durable_index < raft.last_index)
         || facts.leader().is_some_and(|leader| member.hears(leader) && leader.hears(member))
+}
+
+fn cannot_store_snapshot(member: &Member) -> bool {
+    member.raft().is_some_and(|raft| raft.cannot_store_snapshot)
 }
 
 fn needs_snapshot(facts: &Facts, member: &Member) -> bool {
