@@ -180,9 +180,9 @@ pub use self::compat::{
 pub use self::environment::{
     Autopilot, Channel, Clock, DEFAULT_LEADER_PRIORITY, Decision, Direction, Environment,
     EraseError, FatalError, InitialMember, LeaseError, Limits, MESSAGE_BYTES_MAX, MemberSetup,
-    Notifier, Observation, OtherRun, PipeRx, PipeTx, ProposeError, ReadBarrierError, Removed,
-    RepeatLimit, Runtime, Settings, SnapshotSaved, StartError, Step, TokioRuntime, TransferError,
-    Transport, WallClock, WitnessSettings, Worker, Workers,
+    Notifier, Observation, OtherCluster, OtherRun, PipeRx, PipeTx, ProposeError, ReadBarrierError,
+    Removed, RepeatLimit, Runtime, Settings, SnapshotSaved, StartError, Step, TokioRuntime,
+    TransferError, Transport, WallClock, WitnessSettings, Worker, Workers,
 };
 pub use self::leases::TimeToLive;
 pub use self::member::directory::{

@@ -22,7 +22,7 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvorum_consensus::{Channel, OtherRun, Removed};
+use kvorum_consensus::{Channel, OtherCluster, OtherRun, Removed};
 use kvorum_proto::peer;
 use kvorum_types::{ClusterId, Incarnation, MemberId};
 use prost::Message;
@@ -115,6 +115,12 @@ impl From<HandshakeError> for io::Error {
             }
             HandshakeError::RefusedBy { refusal: peer::Refusal::OldIncarnation, .. } => {
                 return io::Error::new(io::ErrorKind::ConnectionRefused, OtherRun);
+            }
+            HandshakeError::RefusedBy { refusal: peer::Refusal::WrongCluster, .. } => {
+                return io::Error::new(
+                    io::ErrorKind::ConnectionRefused,
+                    OtherCluster(error.to_string()),
+                );
             }
             HandshakeError::RefusedBy { .. } => io::ErrorKind::ConnectionRefused,
             _ => io::ErrorKind::InvalidData,

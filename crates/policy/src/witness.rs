@@ -2,6 +2,8 @@
 //!
 //! A hold puts new writes on fewer disks, so it begins only when the members cannot commit by themselves. A slow follower is
 //! waited for. The hold ends once a quorum of members keeps up, so that clients do not wait for a catch-up.
+//!
+//! A hold also shuts the other members out. So a leader that could not commit with the witness leaves it to them.
 
 use std::time::Duration;
 
@@ -11,7 +13,7 @@ use kvorum_types::{MemberId, Position};
 pub const WITNESS: MemberId = MemberId(u64::MAX);
 
 /// The number of election timeouts for which a follower that answers may take no entries.
-const STALL_ELECTIONS: u32 = 2;
+pub const STALL_ELECTIONS: u32 = 2;
 
 /// A holder refreshes the record this many times in a check interval.
 const REFRESHES: u32 = 3;
@@ -25,6 +27,12 @@ pub struct Facts {
     pub is_acknowledging: bool,
     /// True if the record names it as the holder, perhaps from an earlier run.
     pub is_named: bool,
+    /// True if its release has begun, or it is about to stop. It then waits for followers that are behind.
+    pub wants_release: bool,
+    /// The time for which it has synced none of the entries that wait.
+    pub own_stall: Duration,
+    /// The target and the age of a transfer that it has begun. It takes no more writes in this term.
+    pub transfer: Option<(MemberId, Duration)>,
     /// The last entry that it has acknowledged for the witness.
     pub acknowledged: Position,
     /// The newest entry of its term that is on a quorum of members.
@@ -46,7 +54,7 @@ pub struct Follower {
     pub silence: Duration,
     /// The time for which it has not confirmed the leader, or has taken none of the entries that wait.
     pub stall: Duration,
-    /// True if it lacks entries that are older than half an election timeout.
+    /// True if clients would have to wait for it to catch up.
     pub is_behind: bool,
 }
 
@@ -55,6 +63,8 @@ pub struct Follower {
 pub enum Action {
     /// The members that take entries are no quorum.
     Hold,
+    /// The transfer to this voter has failed, and no other member may be left to end the term.
+    StepDown(MemberId),
     /// The position in the held record is due for an update.
     Refresh,
     /// A quorum of members keeps up again.
@@ -73,6 +83,11 @@ pub fn quorum(voter_count: usize) -> usize {
     voter_count.div_ceil(2) + 1
 }
 
+/// The number of followers that a holder needs to commit.
+pub fn followers_needed(voter_count: usize) -> usize {
+    (voter_count / 2).saturating_sub(1)
+}
+
 /// The silence after which a follower is lost. It is shorter than a follower's patience, so a cut link costs no election.
 pub fn silence_max(election_timeout: Duration) -> Duration {
     election_timeout * 3 / 4
@@ -82,7 +97,10 @@ pub fn silence_max(election_timeout: Duration) -> Duration {
 pub fn decide(facts: &Facts) -> Option<Action> {
     let is_due = |interval| facts.written_ago.is_none_or(|ago| ago >= interval);
     match (facts.has_quorum_of_members(), facts.is_acknowledging) {
-        (false, false) => Some(Action::Hold),
+        (false, _) if let Some((to, age)) = facts.transfer => {
+            (age >= facts.election_timeout).then_some(Action::StepDown(to))
+        }
+        (false, false) => facts.could_commit_as_holder().then_some(Action::Hold),
         (false, true) => is_due(facts.check_interval / REFRESHES).then_some(Action::Refresh),
         (true, true) => Some(Action::StopAcknowledging),
         (true, false) => {
@@ -94,15 +112,22 @@ pub fn decide(facts: &Facts) -> Option<Action> {
 
 impl Facts {
     fn has_quorum_of_members(&self) -> bool {
-        let is_held = self.is_acknowledging || self.is_named;
-        let is_lost = |it: &Follower| {
-            it.is_dead
-                || it.silence >= silence_max(self.election_timeout)
-                || it.stall >= STALL_ELECTIONS * self.election_timeout
-                || (is_held && it.is_behind)
-        };
-        let working = self.followers.iter().filter(|it| !is_lost(it)).count();
-        working + 1 >= quorum(self.followers.len() + 1)
+        let skips_laggards = (self.is_acknowledging || self.is_named) && !self.wants_release;
+        let counted = self.working().filter(|it| !(skips_laggards && it.is_behind));
+        counted.count() + 1 >= quorum(self.followers.len() + 1)
+    }
+
+    fn could_commit_as_holder(&self) -> bool {
+        self.own_stall < self.election_timeout
+            && self.working().count() >= followers_needed(self.followers.len() + 1)
+    }
+
+    fn working(&self) -> impl Iterator<Item = &Follower> {
+        self.followers.iter().filter(|it| {
+            !it.is_dead
+                && it.silence < silence_max(self.election_timeout)
+                && it.stall < STALL_ELECTIONS * self.election_timeout
+        })
     }
 }
 
@@ -125,6 +150,9 @@ mod tests {
             followers: followers.chars().map(follower).collect(),
             is_acknowledging,
             is_named: is_acknowledging,
+            wants_release: false,
+            transfer: None,
+            own_stall: SECOND / 2,
             acknowledged: REPLICATED,
             replicated: Some(REPLICATED),
             written_ago: Some(SECOND),
@@ -141,6 +169,12 @@ mod tests {
         for followers in ["u", "b", "uud", "ubs"] {
             assert_eq!(decide(&facts(followers, false)), None, "{followers}");
         }
+    }
+
+    #[test]
+    fn a_leader_that_could_not_commit_leaves_the_witness_to_the_others() {
+        assert_eq!(decide(&facts("dsh", false)), None);
+        assert_eq!(decide(&Facts { own_stall: SECOND, ..facts("d", false) }), None);
     }
 
     #[test]

@@ -155,6 +155,17 @@ impl Log {
         state.log_state.committed = later(state.log_state.committed, Some(position));
     }
 
+    /// Writes the committed position soon, with a batch that repeats the vote.
+    pub fn save_committed(&self) {
+        let state = self.shared.lock();
+        if let Some(vote) = state.log_state.vote
+            && state.failure.is_none()
+            && state.queue.is_empty()
+        {
+            self.push(state, Unit::new(Work::Vote(vote), None));
+        }
+    }
+
     /// The newest vote.
     pub fn vote(&self) -> Option<Vote> {
         self.shared.lock().log_state.vote

@@ -51,6 +51,11 @@ impl<E: Environment> Elections<E> {
             is_blocked: blocked.contains(&id),
             is_steady: health.time_in_touch(id, now) >= Some(self.raft.settings.health_interval),
         };
+        let candidates = self.candidates(timeout);
+        let can_use_witness = |id: &MemberId| {
+            let state = self.health.witness_state_of(*id);
+            state.is_some_and(|it| it.has_vote && it.is_usable && it.holder.is_none())
+        };
         Some(Facts {
             election_timeout: timeout,
             heartbeat_interval: self.raft.heartbeat_interval(),
@@ -59,7 +64,8 @@ impl<E: Environment> Elections<E> {
             log_step_time: self.watchdog.time_in_step(LOG_WRITER).unwrap_or_default(),
             sync_count: self.health.candidacies.sync_count(),
             voter_count: self.raft.voters().len(),
-            followers: self.candidates(timeout).into_iter().map(follower).collect(),
+            has_free_witness: !candidates.is_empty() && candidates.iter().all(can_use_witness),
+            followers: candidates.into_iter().map(follower).collect(),
         })
     }
 

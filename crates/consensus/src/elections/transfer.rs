@@ -18,9 +18,15 @@ use crate::raft::witness::Phase;
 /// The interval for checking whether the other member has caught up, or leads.
 const INTERVAL: Duration = Duration::from_millis(5);
 
+/// The number of election timeouts for which a holder that leaves waits for its followers.
+const RELEASE_ELECTIONS_MAX: u32 = 5;
+
 impl<E: Environment> Elections<E> {
     /// Transfers the leadership to `to`, or to the first of the [`Self::candidates`].
     pub(crate) async fn transfer(&self, to: Option<MemberId>) -> Result<(), TransferError> {
+        if to.is_none() {
+            self.release_witness().await;
+        }
         let time_limit = match to {
             // Half the time limit of a request, because the rest of the transfer takes time as well.
             Some(_) => self.raft.request_timeout() / 2,
@@ -58,6 +64,19 @@ impl<E: Environment> Elections<E> {
             self.start_transfer(*other).await?;
         }
         Err(TransferError::Timeout)
+    }
+
+    /// Lets the followers catch up, if a quorum answers. They could not go on without the holder of the witness.
+    async fn release_witness(&self) {
+        let hold = &self.raft.witness.hold;
+        let deadline = self.raft.now() + RELEASE_ELECTIONS_MAX * self.raft.election_timeout();
+        while hold.phase() != Phase::Idle
+            && self.is_majority_heard(&[])
+            && self.raft.now() < deadline
+        {
+            hold.request_release(deadline);
+            E::sleep(INTERVAL).await;
+        }
     }
 
     /// Returns when a member fails two probes in a row. The first may have used a connection to its last run.
@@ -127,6 +146,7 @@ impl<E: Environment> Elections<E> {
     pub(crate) async fn start_transfer(&self, to: MemberId) -> Result<(), TransferError> {
         assert!(!self.raft.is_me(to), "member {to} transfers the leadership to itself");
         tracing::info!(%to, "transferring the leadership");
+        self.raft.witness.hold.record_transfer(self.raft.term(), to, self.raft.now());
         let handed = self.raft.openraft.trigger().transfer_leader(to.0).await;
         handed.map_err(|_| TransferError::Stopped)
     }

@@ -82,6 +82,17 @@ impl Removed {
     }
 }
 
+/// The error inside a refused connection, if the callee belongs to another cluster.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct OtherCluster(pub String);
+
+impl OtherCluster {
+    pub(crate) fn is_in(error: &io::Error) -> bool {
+        error.get_ref().is_some_and(|inner| inner.is::<OtherCluster>())
+    }
+}
+
 /// Opens pipes to other members.
 pub trait Transport: Send + Sync + 'static {
     /// The sending half of a pipe.

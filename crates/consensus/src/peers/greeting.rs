@@ -25,7 +25,7 @@ use prost::Message;
 use super::history::{History, OwnHistory};
 use super::refusals::{Refusal, Refusals};
 use super::runs::{OpenedBy, Run, Runs};
-use crate::environment::{Clock, OtherRun, Removed, RepeatLimit};
+use crate::environment::{Clock, OtherCluster, OtherRun, Removed, RepeatLimit};
 
 /// The first bytes of a message with a greeting: the key of the field `Envelope.greeting`.
 const KEY: [u8; 2] = [0xa2, 0x06];
@@ -135,12 +135,14 @@ impl Greeter {
         }
     }
 
-    /// Records a refusal in the transport's handshake, as versions before 0.4.0 make it.
+    /// Records a refusal in the transport's handshake, as versions before 0.4.0 and other clusters make it.
     pub(super) fn note_handshake_error(&self, by: MemberId, error: &io::Error) {
         if Removed::is_in(error) {
             self.refusals.note_removal(by);
         } else if OtherRun::is_in(error) {
             self.refusals.note(by, Refusal::Duplicate, self.clock.now());
+        } else if OtherCluster::is_in(error) {
+            self.refusals.note(by, Refusal::OtherCluster, self.clock.now());
         }
     }
 

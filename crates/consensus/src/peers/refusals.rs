@@ -9,7 +9,7 @@ use tokio::sync::Notify;
 
 use super::list_file::PeerList;
 
-/// The reason why a connection to a peer's listed address has ended with its greeting.
+/// The reason why a connection to a peer's listed address has been refused.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Refusal {
     /// The peer is in touch with another process that has this member's id.
@@ -18,6 +18,14 @@ pub(crate) enum Refusal {
     RemovedByForce,
     /// The peer's history has split from this member's.
     Split,
+    /// The address belongs to a member of another cluster, such as a restored one.
+    OtherCluster,
+}
+
+impl Refusal {
+    fn is_split(self) -> bool {
+        matches!(self, Refusal::RemovedByForce | Refusal::Split)
+    }
 }
 
 /// The last refusal of each peer.
@@ -46,7 +54,7 @@ impl Refusals {
 
     pub(crate) fn note(&self, by: MemberId, refusal: Refusal, now: Duration) {
         let mut last = self.last.lock();
-        last.retain(|_, (it, at)| *it != Refusal::Duplicate || now < *at + self.age_max);
+        last.retain(|_, (it, at)| it.is_split() || now < *at + self.age_max);
         last.insert(by, (refusal, now));
     }
 
@@ -57,7 +65,7 @@ impl Refusals {
 
     /// True if a peer had another history, or was forced, when it last answered. Its disk stays so while it is stopped.
     pub(crate) fn has_split(&self, peer: MemberId) -> bool {
-        self.last.lock().get(&peer).is_some_and(|(refusal, _)| *refusal != Refusal::Duplicate)
+        self.last.lock().get(&peer).is_some_and(|(refusal, _)| refusal.is_split())
     }
 
     /// The peers that have lately refused this member for this reason.

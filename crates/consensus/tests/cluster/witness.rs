@@ -1,16 +1,21 @@
 //! Two or four members with a witness.
 
+use std::io::ErrorKind;
 use std::time::Duration;
 
 use kvorum_consensus::Settings;
+use kvorum_disk::OpKind;
 use kvorum_simulation::location::Trouble;
 use kvorum_types::MemberId;
 
 use crate::harness::{
-    Cluster, Node, Plan, STRICT, eventually, files, remove, simulate, sleep, timeout,
+    Cluster, Gate, Node, Plan, STRICT, block_until, eventually, files, put, remove, simulate,
+    sleep, spawn, timeout,
 };
 
-/// Longer than any election with the scripts' timeouts.
+const ELECTION_TIMEOUT: Duration = Duration::from_millis(400);
+
+/// Longer than any election.
 const ELECTIONS: Duration = Duration::from_secs(4);
 
 /// The cluster with its leader and a follower, once the witness is ready.
@@ -41,6 +46,15 @@ async fn assert_waits(node: &Node, reason: &str) {
     eventually(reason, || node.member.doubt().is_some_and(|doubt| doubt.contains(reason))).await;
     let read = timeout(ELECTIONS, node.member.read_barrier()).await;
     assert!(!matches!(read, Ok(Ok(()))), "{} serves a read", node.id);
+}
+
+async fn outgrow_log(node: &Node) {
+    let last = node.member.status().last_index;
+    for _ in 0..10 {
+        node.put_noise("key", 10, 8 << 10).await;
+        sleep(Duration::from_millis(200)).await;
+    }
+    eventually("a purge", || files::purged(&node.disk) > last).await;
 }
 
 #[test]
@@ -195,14 +209,6 @@ fn four_voters_make_under_500_requests_an_hour_and_survive_the_loss_of_two() {
 fn the_log_is_purged_with_and_without_a_hold() {
     simulate(|| async {
         let (mut cluster, leader, follower) = start(Plan::small_log(2)).await;
-        let outgrow_log = async |node: &Node| {
-            let last = node.member.status().last_index;
-            for _ in 0..10 {
-                node.put_noise("key", 10, 8 << 10).await;
-                sleep(Duration::from_millis(200)).await;
-            }
-            eventually("a purge", || files::purged(&node.disk) > last).await;
-        };
         for _ in 0..2 {
             outgrow_log(cluster.node(leader)).await;
             let disk = cluster.take(follower).kill().await;
@@ -212,6 +218,140 @@ fn the_log_is_purged_with_and_without_a_hold() {
         }
         cluster.stop().await;
     });
+}
+
+#[test]
+fn a_leader_that_is_alone_among_four_leaves_the_witness_to_the_other_zone() {
+    simulate_with(4, async |mut cluster, leader, neighbour| {
+        cluster.take(neighbour).kill().await;
+        let zone: Vec<_> =
+            cluster.nodes.iter().map(|it| it.id).filter(|id| *id != leader).collect();
+        // The second follower still counts as working when the first is lost.
+        for id in &zone {
+            cluster.network.isolate(leader, &[*id]);
+            sleep(ELECTION_TIMEOUT / 2).await;
+        }
+        sleep(ELECTIONS).await;
+        cluster.node(zone[0]).put("key", "1").await.unwrap();
+        cluster
+    });
+}
+
+#[test]
+fn a_leader_whose_disk_hangs_is_replaced() {
+    for is_cut in [false, true] {
+        simulate_with(2, async move |cluster, leader, follower| {
+            sleep(ELECTIONS).await;
+            let gate = Gate::before(&cluster.node(leader).disk, files::is_log_sync);
+            let _waiting = cluster.node(leader).begin_put("first").await;
+            if is_cut {
+                sleep(ELECTION_TIMEOUT * 3 / 4).await;
+                cluster.network.isolate(leader, &[follower]);
+            }
+            sleep(ELECTIONS).await;
+            cluster.node(follower).put("key", "1").await.unwrap();
+            gate.open();
+            cluster
+        });
+    }
+}
+
+#[test]
+fn a_candidate_that_gets_no_answers_does_not_outvote_the_other_for_ever() {
+    simulate_with(2, async |mut cluster, leader, follower| {
+        cluster.network.disturb_location(follower, Trouble::WritesLate(ELECTION_TIMEOUT / 4));
+        cluster.take(leader).kill().await;
+        sleep(Duration::from_secs(60)).await;
+        let (_, record) = cluster.network.location().records()[0];
+        assert!(record.vote.member == follower && record.vote.term < 20, "{record:?}");
+        cluster
+    });
+}
+
+#[test]
+fn an_older_disk_that_leads_does_not_erase_the_last_write_of_its_peer() {
+    simulate_with(2, async |mut cluster, leader, follower| {
+        let older = cluster.node(leader).disk.fork();
+        cluster.node(leader).put("key", "last").await.unwrap();
+        sleep(Duration::from_millis(800)).await;
+        cluster.network.disturb_location(leader, Trouble::Cut);
+        let intact = cluster.take(follower).lose_power(1).await;
+        cluster.take(leader).kill().await;
+        sleep(ELECTIONS).await;
+        cluster.network.location().repair(|_, _| true);
+        cluster.restart(leader, older).await;
+        sleep(ELECTIONS).await;
+        cluster.restart(follower, intact).await;
+        sleep(ELECTIONS).await;
+        assert_eq!(cluster.node(follower).get_here("key").as_deref(), Some("last"));
+        cluster
+    });
+}
+
+#[test]
+fn a_member_that_cannot_store_the_holders_snapshot_reports_that() {
+    simulate(|| async {
+        let (mut cluster, leader, follower) = start(Plan::small_log(2)).await;
+        let disk = cluster.take(follower).kill().await;
+        outgrow_log(cluster.node(leader)).await;
+        cluster.network.isolate(follower, &[leader]);
+        cluster.restart(follower, disk).await;
+        sleep(ELECTIONS).await;
+        cluster.network.heal();
+        for _ in 0..60 {
+            cluster.node(follower).disk.fail_next_on("segment-", OpKind::Write, ErrorKind::Other);
+            sleep(ELECTION_TIMEOUT / 4).await;
+        }
+        let report = cluster.node(follower).member.checked_report().await;
+        assert!(report.raft.unwrap().cannot_store_snapshot);
+        cluster.take(follower).lose_power(1).await;
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn a_leader_goes_on_if_the_target_of_its_transfer_is_lost() {
+    simulate_with(2, async |mut cluster, leader, follower| {
+        cluster.take(follower).kill().await;
+        cluster.node(leader).member.transfer_leadership(Some(follower)).await.unwrap_err();
+        sleep(ELECTIONS).await;
+        cluster.node(leader).put("key", "1").await.unwrap();
+        cluster
+    });
+}
+
+#[test]
+fn a_hold_ends_under_load_although_the_follower_is_slow() {
+    for is_stopping in [false, true] {
+        simulate_with(2, async move |mut cluster, leader, follower| {
+            let member = cluster.node(leader).member.clone();
+            let sync_time = ELECTION_TIMEOUT * 2 / 3;
+            let disk = cluster.take(follower).kill().await;
+            let load = spawn(async move {
+                while !member.is_stopped() {
+                    drop(put(&member, "key", "1").await);
+                    sleep(sync_time / 10).await;
+                }
+            });
+            sleep(ELECTIONS).await;
+            cluster.restart(follower, disk).await;
+            cluster.node(follower).disk.set_hook(move |op| {
+                if files::is_log_sync(op) {
+                    block_until(sleep(sync_time));
+                }
+            });
+            sleep(if is_stopping { ELECTION_TIMEOUT } else { ELECTIONS }).await;
+            let holder = &cluster.node(leader).member;
+            if is_stopping {
+                let _ = holder.transfer_leadership(None).await;
+            }
+            assert_eq!(holder.witness().unwrap().holder, None);
+            cluster.node(follower).disk.clear_hook();
+            cluster.take(leader).kill().await;
+            load.await.unwrap();
+            cluster
+        });
+    }
 }
 
 fn simulate_with(

@@ -78,6 +78,8 @@ pub struct Facts {
     pub sync_count: u64,
     /// The number of voters, with the leader.
     pub voter_count: usize,
+    /// True if a witness would vote for any of the followers.
+    pub has_free_witness: bool,
     /// The other voters that keep up, the preferred one first.
     pub followers: Vec<Follower>,
 }
@@ -160,7 +162,8 @@ impl Facts {
         let minority = self.voter_count / 2;
         match reason {
             Reason::StalledDisk => {
-                history.stalled_checks >= STALLED_CHECKS && self.followers.len() > minority
+                let votes = self.followers.len() + usize::from(self.has_free_witness);
+                history.stalled_checks >= STALLED_CHECKS && votes > minority
             }
             Reason::FullDisk => self.is_disk_full,
             Reason::Unreachable => {
@@ -253,6 +256,7 @@ mod tests {
             log_step_time: Duration::ZERO,
             sync_count: 0,
             voter_count: 3,
+            has_free_witness: false,
             followers: vec![follower(1), follower(2)],
         }
     }

@@ -39,7 +39,7 @@ pub(crate) enum Role {
 pub(crate) struct Leader {
     /// The length of the log that each voter has acknowledged.
     pub(crate) matched: [usize; VOTERS_MAX],
-    /// The same for the witness.
+    /// The length that it has acknowledged for the witness.
     pub(crate) acknowledged: usize,
     pub(crate) is_holder: bool,
 }

@@ -19,6 +19,9 @@ use crate::telemetry::start_progress::StartProgress;
 /// It grows with a longer election timeout, as the outage does that a transfer avoids.
 const TRANSFER_TIME_MAX: Duration = Duration::from_millis(800);
 
+/// Time limit for the transfer by the holder of a witness, which first lets its followers catch up.
+const HOLDER_TRANSFER_TIME_MAX: Duration = Duration::from_secs(6);
+
 /// Time that open requests may continue during a shutdown.
 const DRAIN_TIME_MAX: Duration = Duration::from_millis(300);
 
@@ -101,7 +104,9 @@ impl Running {
 
     async fn transfer_and_drain(&mut self) {
         if self.member.status().is_leader {
-            let time_max = TRANSFER_TIME_MAX.mul_f64(self.time_scale);
+            let is_held = self.member.witness().is_some_and(|state| state.holder.is_some());
+            let time_max = if is_held { HOLDER_TRANSFER_TIME_MAX } else { TRANSFER_TIME_MAX };
+            let time_max = time_max.mul_f64(self.time_scale);
             match timeout(time_max, self.member.transfer_leadership(None)).await {
                 Ok(Ok(())) => info!("handed over the leadership"),
                 // A single voter has nobody to transfer to, and a member that lost the leadership has nothing to

@@ -65,6 +65,12 @@ pub(super) async fn make_only_member(
         last_entry = %last,
         "forcing a new cluster: removing all other members for good; add new members under new ids"
     );
+    if let Some(witness) = membership::witness(&membership) {
+        tracing::warn!(
+            record = witness.name(settings.cluster),
+            "a removed member could go on alone with the old witness: delete this record in its location"
+        );
+    }
     let configured = membership::initial_nodes(&settings.initial_members).remove(&me);
     let node = membership.get_node(&me).cloned().or(configured).unwrap_or_default();
     let alone = Membership::new(vec![BTreeSet::from([me])], BTreeMap::from([(me, node)]));

@@ -75,6 +75,11 @@ impl<E: Environment> WitnessTasks<E> {
             return Some(Fault::Moved);
         }
         let refusing = |refusal| self.raft.peers.refusals.peers(refusal, self.raft.now());
+        if let Some(voter) =
+            refusing(peers::Refusal::OtherCluster).into_iter().find(|id| self.raft.has_vote(*id))
+        {
+            return Some(Fault::OtherCluster(voter));
+        }
         let reasons = [peers::Refusal::RemovedByForce, peers::Refusal::Split];
         reasons.into_iter().flat_map(refusing).next().map(Fault::Excluded)
     }
@@ -135,7 +140,7 @@ impl<E: Environment> WitnessTasks<E> {
             let name = members.iter().find(|it| it.id == holder).map_or("", |it| &it.name);
             return Some(format!(
                 "member {holder} ({name}) holds the witness, and its disk may have writes that this one lacks: start it, \
-                 or repair the network to it"
+                 or repair the network to it; if its data is lost, see docs/operate/witness.md"
             ));
         }
         let lacked = match self.raft.witness.knowledge.lock().refusal {

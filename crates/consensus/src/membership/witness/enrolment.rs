@@ -123,7 +123,7 @@ impl<E: Environment> WitnessTasks<E> {
         match self.raft.witness.update::<E::Runtime>(id, self.raft.term(), Request::Touch).await {
             Ok(()) => Ok(()),
             Err(WitnessError::Fault(fault)) => Err(fault),
-            Err(WitnessError::Refused(refusal)) => unreachable!("a touch was refused: {refusal:?}"),
+            Err(refusal) => unreachable!("a touch was refused: {refusal:?}"),
         }
     }
 }

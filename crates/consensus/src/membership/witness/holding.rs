@@ -1,9 +1,11 @@
 //! The leader's task that holds and releases the witness, as [`decide`] says. No other task changes the hold.
 
 use std::collections::BTreeMap;
+use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use kvorum_policy::witness::{self as policy, Action, Facts, Follower, decide};
 use kvorum_types::{MemberId, Position};
 use kvorum_witness::{Refusal, Request};
@@ -11,6 +13,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::VoteRequest;
 
 use super::WitnessTasks;
+use super::pace::Pace;
 use super::retry::Retry;
 use crate::environment::Environment;
 use crate::peers::messages::{Vote, log_id};
@@ -22,8 +25,7 @@ const LOSS_FAILURES_MIN: u32 = 2;
 /// The task's memory of one tenure.
 struct History {
     tenure: Tenure,
-    /// The last entry of each follower, and the time at which it last made progress or had nothing to do.
-    progress: BTreeMap<MemberId, (Option<Position>, Duration)>,
+    paces: BTreeMap<MemberId, Pace>,
     /// The time of the last write. None while the record may differ from the hold's phase.
     written_at: Option<Duration>,
     /// Clients wait for a hold, so it is retried sooner than the other requests.
@@ -56,7 +58,7 @@ impl<E: Environment> WitnessTasks<E> {
         let timeout = self.raft.election_timeout();
         let mut history = History {
             tenure,
-            progress: BTreeMap::new(),
+            paces: BTreeMap::new(),
             written_at: None,
             holds: Retry::new(heartbeat, timeout),
             others: Retry::new(timeout, check_interval),
@@ -71,7 +73,7 @@ impl<E: Environment> WitnessTasks<E> {
             E::sleep(heartbeat / 2).await;
             // This process was paused, so the silence of its followers proves nothing yet.
             if self.raft.now() > slept_at + timeout / 4 + heartbeat {
-                history.progress.clear();
+                history.paces.clear();
                 E::sleep(2 * heartbeat).await;
             }
         }
@@ -80,7 +82,7 @@ impl<E: Environment> WitnessTasks<E> {
     async fn gather(&self, history: &mut History, check_interval: Duration) -> Facts {
         let witness = &self.raft.witness;
         let voters = self.raft.voters();
-        history.progress.retain(|id, _| voters.contains(id));
+        history.paces.retain(|id, _| voters.contains(id));
         let mut followers = Vec::new();
         for id in voters.into_iter().filter(|id| !self.raft.is_me(*id)) {
             followers.push(self.follower(id, history).await);
@@ -92,6 +94,9 @@ impl<E: Environment> WitnessTasks<E> {
             followers,
             is_acknowledging,
             is_named: witness.holder() == Some(self.raft.id),
+            wants_release: witness.hold.wants_release(self.raft.now()),
+            transfer: witness.hold.transfer(history.tenure.term, self.raft.now()),
+            own_stall: self.pace(self.raft.id, history).stall,
             acknowledged: witness.hold.acknowledged(),
             replicated: self.replicated(history.tenure.term),
             written_ago: self.time_since(history.written_at).filter(|_| !is_in_doubt),
@@ -103,21 +108,35 @@ impl<E: Environment> WitnessTasks<E> {
     async fn follower(&self, id: MemberId, history: &mut History) -> Follower {
         let now = self.raft.now();
         let timeout = self.raft.election_timeout();
-        let matched = self.raft.matched(id);
-        let (before, moved_at) = history.progress.entry(id).or_insert((matched, now));
-        let has_all = matched.is_some_and(|matched| matched.index >= self.raft.last_index());
-        if (has_all || matched > *before) && self.raft.is_heard(id, timeout) {
-            *moved_at = now;
-        }
-        *before = matched;
-        let stall = now.saturating_sub(*moved_at);
+        let Pace { stall, round_time, .. } = self.pace(id, history);
+        let is_steady = round_time.is_some_and(|time| time < policy::STALL_ELECTIONS * timeout);
         let silence = self.health.peer_health.downtimes.of(id, now).time;
         Follower {
             is_dead: silence < policy::silence_max(timeout) && self.health.is_dead(id).await,
             silence,
             stall,
-            is_behind: !self.raft.keeps_up(id, timeout / 2),
+            is_behind: !is_steady && !self.raft.keeps_up(id, timeout / 2),
         }
+    }
+
+    fn pace(&self, id: MemberId, history: &mut History) -> Pace {
+        let now = self.raft.now();
+        let last_index = self.raft.last_index();
+        let is_heard = self.raft.is_heard(id, self.raft.election_timeout());
+        let matched = self.raft.matched(id).filter(|_| is_heard).map(|it| it.index);
+        let pace = history.paces.entry(id).or_insert_with(|| Pace::new(last_index, now));
+        pace.record(matched, last_index, now);
+        *pace
+    }
+
+    /// True if enough followers answer right now. After a cut, their silences become too long at different times.
+    async fn reaches_needed_followers(&self) -> bool {
+        let voters = self.raft.voters();
+        let needed = policy::followers_needed(voters.len());
+        let others = voters.into_iter().filter(|id| !self.raft.is_me(*id));
+        let probes: FuturesUnordered<_> =
+            others.map(|id| self.health.probe(id, self.raft.id)).collect();
+        probes.filter_map(ready).take(needed).count().await == needed
     }
 
     /// The newest entry of this leader's term that is on a quorum of members.
@@ -141,6 +160,7 @@ impl<E: Environment> WitnessTasks<E> {
                 self.hold(facts.replicated.is_some(), history).await;
             }
             Action::Refresh if history.others.is_due(now) => self.refresh(history).await,
+            Action::StepDown(to) => self.step_down(history.tenure.term + 1, to).await,
             Action::StopAcknowledging => {
                 self.raft.witness.hold.set(history.tenure, Phase::Releasing);
                 history.written_at = None;
@@ -158,6 +178,10 @@ impl<E: Environment> WitnessTasks<E> {
         let hold = &self.raft.witness.hold;
         if history.holds.failure_count == 0 {
             hold.set(history.tenure, Phase::Acquiring);
+        }
+        if !self.reaches_needed_followers().await {
+            history.holds.record(false, self.raft.now());
+            return hold.set(history.tenure, Phase::Idle);
         }
         let request = Request::Hold { last: self.durable_commit(), has_replicated };
         let result = self.write(request, history).await;
@@ -210,11 +234,16 @@ impl<E: Environment> WitnessTasks<E> {
     /// Tells Raft of the witness's later vote, as a voter's reply to an append would. That candidate may be lost too, and only a
     /// follower stands again.
     async fn step_down_if_outvoted(&self, error: &WitnessError) {
-        let WitnessError::Refused(Refusal::Outvoted(by)) = error else { return };
+        if let WitnessError::Refused(Refusal::Outvoted(by)) = error {
+            self.step_down(by.term, by.member).await;
+        }
+    }
+
+    async fn step_down(&self, term: u64, candidate: MemberId) {
         // The reply goes nowhere, so it grants nothing: a request of that candidate is still judged by its own log.
         let request = VoteRequest {
-            vote: Vote::new(by.term, by.member.0),
-            last_log_id: Some(log_id(Position::new(by.term, 0))),
+            vote: Vote::new(term, candidate.0),
+            last_log_id: Some(log_id(Position::new(term, 0))),
             leadership_transfer: true,
         };
         drop(self.raft.openraft.vote(request).await);

@@ -13,6 +13,7 @@
 mod checks;
 mod enrolment;
 mod holding;
+mod pace;
 mod retry;
 pub(crate) mod seen_file;
 mod trial;
@@ -53,6 +54,22 @@ impl<E: Environment> WitnessTasks<E> {
         self.raft.spawn(self.clone().run_checks(settings.check_interval));
         self.raft.spawn(self.clone().run_reports());
         self.raft.spawn(self.clone().save_seen(transfers));
+        self.raft.spawn(self.clone().save_commits());
+    }
+
+    /// Saves the commit position when writes pause. An older disk may lead with the witness, and must not truncate the last write.
+    async fn save_commits(self: Arc<Self>) {
+        let mut previous = self.raft.log.committed();
+        let mut saved = previous;
+        loop {
+            self.raft.pause(self.raft.heartbeat_interval()).await;
+            let committed = self.raft.log.committed();
+            if committed == previous && committed != saved && !self.health.is_disk_full() {
+                self.raft.log.save_committed();
+                saved = committed;
+            }
+            previous = committed;
+        }
     }
 
     /// The change that the location asks for, if the configuration has the witness `current`.

@@ -1,6 +1,8 @@
 //! A leader's permission to acknowledge entries and to confirm reads for the witness.
 
-use kvorum_types::Position;
+use std::time::Duration;
+
+use kvorum_types::{MemberId, Position};
 use kvorum_witness::WitnessId;
 use tokio::sync::watch;
 
@@ -34,6 +36,9 @@ struct State {
     tenure: Tenure,
     phase: Phase,
     acknowledged: Position,
+    release_deadline: Duration,
+    /// The term, the target and the time of the last transfer of the leadership.
+    transfer: Option<(u64, MemberId, Duration)>,
 }
 
 impl State {
@@ -53,6 +58,26 @@ impl Hold {
 
     pub(crate) fn is(&self, tenure: Tenure, phase: Phase) -> bool {
         self.0.borrow().is(tenure, phase)
+    }
+
+    /// Asks for a release until `deadline`, even if clients then wait for a follower.
+    pub(crate) fn request_release(&self, deadline: Duration) {
+        self.0.send_modify(|state| state.release_deadline = deadline);
+    }
+
+    pub(crate) fn wants_release(&self, now: Duration) -> bool {
+        let state = self.0.borrow();
+        state.phase == Phase::Releasing || now < state.release_deadline
+    }
+
+    pub(crate) fn record_transfer(&self, term: u64, to: MemberId, now: Duration) {
+        self.0.send_modify(|state| state.transfer = Some((term, to, now)));
+    }
+
+    /// The target and the age of the last transfer in `term`.
+    pub(crate) fn transfer(&self, term: u64, now: Duration) -> Option<(MemberId, Duration)> {
+        let (in_term, to, at) = self.0.borrow().transfer?;
+        (in_term == term).then(|| (to, now.saturating_sub(at)))
     }
 
     /// The last entry that was acknowledged for the witness in this run.

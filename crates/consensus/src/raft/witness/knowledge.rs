@@ -13,10 +13,16 @@ pub(crate) enum Fault {
     NoLocation,
     #[error("it has not looked at this witness yet")]
     Unknown,
-    #[error("its peer URLs are not the listed ones, so it may be a copy")]
+    #[error(
+        "its peer URLs are not the listed ones, so it may be a copy: correct --initial-advertise-peer-urls"
+    )]
     Moved,
     #[error("member {0} refuses it: one of the two was forced, or has another history")]
     Excluded(MemberId),
+    #[error(
+        "another cluster answers at the address of member {0}: stop this member if that one was restored"
+    )]
+    OtherCluster(MemberId),
     #[error(transparent)]
     Store(#[from] StoreError),
     #[error(
@@ -24,7 +30,8 @@ pub(crate) enum Fault {
     )]
     Missing,
     #[error(
-        "the record is older than one that was seen: the location was restored, or is a replica"
+        "the record is older than one that was seen: the location was restored, or is a replica; if it has the newest \
+         one again, restart this member"
     )]
     Reverted,
     #[error("a copy of this cluster, or a member that is cut off, has written a later vote")]
@@ -69,6 +76,9 @@ pub(crate) struct Knowledge {
     pub(crate) ban: Option<Fault>,
     /// True if the last answer took longer than Raft waits for a vote.
     pub(crate) is_slow: bool,
+    /// The requests for a vote since the last write that was answered in time, and the time before which no other follows.
+    pub(super) unanswered_votes: u32,
+    pub(super) next_vote_at: Duration,
     pub(crate) request_count: u64,
 }
 

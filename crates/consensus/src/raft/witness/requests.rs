@@ -15,11 +15,18 @@ const CALL_ELECTIONS_MAX: u32 = 2;
 /// The most writes for one request, if other members write at the same time.
 const WRITES_MAX: usize = 4;
 
+/// The number of unanswered votes after which a candidate pauses, and how often that pause doubles at most. A vote whose answer is
+/// lost still raises the term, so without a pause no other candidate might ever win.
+const PROMPT_VOTES: u32 = 3;
+const DOUBLINGS_MAX: u32 = 6;
+
 /// The reason why a request has not changed the record, or is not known to have.
 #[derive(Debug)]
 pub(crate) enum WitnessError {
     Refused(Refusal),
     Fault(Fault),
+    /// This candidate pauses after unanswered votes.
+    Backoff,
 }
 
 impl From<Fault> for WitnessError {
@@ -61,6 +68,9 @@ impl Witness {
             Ok(()) | Err(Fault::Excluded(_)) => {}
             Err(fault) => return Err(fault.into()),
         }
+        if self.clock.now() < self.knowledge.lock().next_vote_at {
+            return Err(WitnessError::Backoff);
+        }
         let asking = async {
             let current = self.current::<R>(id, self.election_timeout).await?;
             self.next(id, &current.record, term, request).map(drop)
@@ -91,7 +101,7 @@ impl Witness {
         for _ in 0..WRITES_MAX {
             let current = self.current::<R>(id, Duration::MAX).await?;
             let record = self.next(id, &current.record, term, request)?;
-            self.knowledge.lock().cached = None;
+            self.note_attempt(request);
             match self.call::<R>(id, Call::Replace(current.version, record.encode())).await {
                 Ok(Some(stored)) => {
                     let at = self.clock.now();
@@ -155,8 +165,24 @@ impl Witness {
         Ok(read)
     }
 
+    fn note_attempt(&self, request: Request) {
+        let mut knowledge = self.knowledge.lock();
+        knowledge.cached = None;
+        if matches!(request, Request::Vote { .. }) {
+            knowledge.unanswered_votes += 1;
+            if let Some(doublings) = knowledge.unanswered_votes.checked_sub(PROMPT_VOTES) {
+                let pause = self.election_timeout * (1 << doublings.min(DOUBLINGS_MAX));
+                knowledge.next_vote_at = self.clock.now() + pause;
+            }
+        }
+    }
+
     fn note_write(&self, id: WitnessId, written: Cached) {
         let mut knowledge = self.knowledge.lock();
+        if !knowledge.is_slow {
+            knowledge.unanswered_votes = 0;
+            knowledge.next_vote_at = Duration::ZERO;
+        }
         if knowledge.seen.id == id {
             knowledge.written_at = Some(written.at);
             knowledge.fault = None;
@@ -179,7 +205,7 @@ impl Witness {
                 knowledge.fault = Some(Fault::Outvoted);
             }
             (Err(WitnessError::Refused(refusal)), _) => knowledge.refusal = Some(*refusal),
-            (Ok(()), Request::Touch) => {}
+            (Ok(()), Request::Touch) | (Err(WitnessError::Backoff), _) => {}
             (Ok(()), _) => knowledge.refusal = None,
         }
         result

@@ -17,7 +17,7 @@ pub(crate) fn check(facts: &Facts, findings: &mut Findings) {
     if !facts.has_witness() && !is_useful(voters.len()) {
         let evidence =
             format!("the witness has no vote: the number of voters is odd ({})", voters.len());
-        let remedy = "it gets one with two or four voters; otherwise drop --witness-url";
+        let remedy = "it gets one with two or four voters; drop --witness-url only if the number is to stay odd";
         return findings.add(Warning, "witness-no-vote", None, evidence, remedy);
     }
     let count_before = findings.0.len();
@@ -55,10 +55,12 @@ fn check_hold(facts: &Facts, holder: &Member, voters: &[&Member], findings: &mut
             count => format!("on {count} of {} disks", voters.len()),
         };
         let away = || voters.iter().copied().filter(|it| it.state != State::Serving);
-        let evidence = format!(
-            "holds the witness, so new writes are {copies}; it waits for {}",
-            names(away())
-        );
+        let awaited = match away().next() {
+            Some(_) => names(away()),
+            None => "its followers to catch up".to_owned(),
+        };
+        let evidence =
+            format!("holds the witness, so new writes are {copies}; it waits for {awaited}");
         (evidence, recovery(facts, away().filter(|it| !it.takes_entries())))
     } else if !facts.has_leader() {
         let evidence = "holds the witness, so the cluster needs its disk: it may have the only copy of a write";
@@ -68,7 +70,7 @@ fn check_hold(facts: &Facts, holder: &Member, voters: &[&Member], findings: &mut
         return;
     };
     remedy.push(manual(format!(
-        "keep the disk of {} until the others have caught up",
+        "keep the disk of {} until the others have caught up; if it is lost, see docs/operate/witness.md",
         holder.name()
     )));
     findings.add_steps(Critical, "witness-held", Some(holder), evidence, remedy);
