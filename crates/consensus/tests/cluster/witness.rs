@@ -7,6 +7,7 @@ use kvorum_consensus::Settings;
 use kvorum_disk::OpKind;
 use kvorum_simulation::location::Trouble;
 use kvorum_types::MemberId;
+use kvorum_witness::{Call, Vote};
 
 use crate::harness::{
     Cluster, Gate, Node, Plan, STRICT, block_until, eventually, files, put, remove, simulate,
@@ -298,12 +299,17 @@ fn a_member_that_cannot_store_the_holders_snapshot_reports_that() {
         cluster.restart(follower, disk).await;
         sleep(ELECTIONS).await;
         cluster.network.heal();
-        for _ in 0..60 {
-            cluster.node(follower).disk.fail_next_on("segment-", OpKind::Write, ErrorKind::Other);
-            sleep(ELECTION_TIMEOUT / 4).await;
-        }
+        let disk = cluster.node(follower).disk.clone();
+        let failing = spawn(async move {
+            for _ in 0..100 {
+                disk.fail_next_on("segment-", OpKind::Write, ErrorKind::Other);
+                sleep(ELECTION_TIMEOUT / 4).await;
+            }
+        });
+        sleep(ELECTIONS).await;
         let report = cluster.node(follower).member.checked_report().await;
         assert!(report.raft.unwrap().cannot_store_snapshot);
+        failing.await.unwrap();
         cluster.take(follower).lose_power(1).await;
         cluster.stop().await;
     });
@@ -316,6 +322,28 @@ fn a_leader_goes_on_if_the_target_of_its_transfer_is_lost() {
         cluster.node(leader).member.transfer_leadership(Some(follower)).await.unwrap_err();
         sleep(ELECTIONS).await;
         cluster.node(leader).put("key", "1").await.unwrap();
+        cluster
+    });
+}
+
+#[test]
+fn a_leader_whose_copy_has_got_the_vote_goes_on_once_its_peer_is_back() {
+    simulate_with(2, async |cluster, leader, follower| {
+        let location = cluster.network.location();
+        let store = location.store_of(cluster.network.machine_of(leader));
+        sleep(ELECTIONS).await;
+        let (id, mut record) = location.records()[0];
+        let name = id.name(cluster.node(leader).member.status().cluster);
+        let stored = store.call(&name, Call::Read).await.unwrap().unwrap();
+        record.vote = Vote { term: record.vote.term + 1, member: leader, run_id: 1 };
+        store.call(&name, Call::Replace(stored.version, record.encode())).await.unwrap();
+        cluster.network.disturb_location(follower, Trouble::Cut);
+        cluster.network.isolate(leader, &[follower]);
+        sleep(ELECTIONS).await;
+        assert_eq!(location.records(), [(id, record)]);
+        cluster.network.heal();
+        sleep(ELECTIONS).await;
+        cluster.all_serve().await;
         cluster
     });
 }

@@ -234,7 +234,10 @@ impl<E: Environment> WitnessTasks<E> {
     /// Tells Raft of the witness's later vote, as a voter's reply to an append would. That candidate may be lost too, and only a
     /// follower stands again.
     async fn step_down_if_outvoted(&self, error: &WitnessError) {
-        if let WitnessError::Refused(Refusal::Outvoted(by)) = error {
+        // A later vote for this member is that of a copy, and Raft would take it for its own.
+        if let WitnessError::Refused(Refusal::Outvoted(by)) = error
+            && !self.raft.is_me(by.member)
+        {
             self.step_down(by.term, by.member).await;
         }
     }

@@ -97,7 +97,7 @@ impl Network {
         self.location().disturb(self.machine_of(id), trouble);
     }
 
-    pub(super) fn machine_of(&self, id: MemberId) -> MachineId {
+    pub fn machine_of(&self, id: MemberId) -> MachineId {
         MachineId(id.0 + if self.is_for_copies { COPIES } else { 0 })
     }
 
