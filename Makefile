@@ -152,11 +152,13 @@ s3: ## Backs up to SeaweedFS, through a proxy with faults, and to Azurite, and r
 		PATH="$$PATH:$$weed:$$azurite" $(ISOLATE) tests/backups/run
 
 witness: N = 7
-witness: ## Kills, cuts and wipes members with a witness in SeaweedFS N times, under Go's client (N=7).
+witness: ## Kills, cuts and wipes members with a witness in SeaweedFS N times, up to 100 a cluster, under Go's client (N=7).
 	$(TEST_PROGRAMS)
 	GOWORK=off go mod download -C tests/compat/go-client
 	weed=$$(tests/backups/fetch-seaweedfs) && azurite=$$(tests/backups/fetch-azurite) && \
-		PATH="$$PATH:$$weed:$$azurite" $(ISOLATE) tests/witness/run --rounds $(N)
+		for left in $$(seq $(N) -100 1); do \
+			PATH="$$PATH:$$weed:$$azurite" $(ISOLATE) tests/witness/run --rounds $$((left < 100 ? left : 100)) || exit; \
+		done
 
 upgrade: ## Replaces the members of a cluster of each released version one by one by today's, and back, under load.
 	tests/upgrade/run
