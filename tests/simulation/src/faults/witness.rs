@@ -53,14 +53,27 @@ async fn flap(world: &World, draws: &mut Draws) {
     world.sleep(2 * timeout).await;
     let Some(leader) = world.leader().filter(|_| !world.is_over()) else { return };
     if draws.below(2) == 0 {
-        disturb(world, vec![leader], Trouble::WritesLate(4 * timeout), draws);
+        disturb(world, vec![leader], Trouble::WritesLate(3 * timeout), draws);
+        wait_for_release(world, leader).await;
     } else {
         world.set_slow(leader, timeout / 4);
         later(world, timeout, move |world| world.set_slow(leader, Default::default()));
+        world.sleep(timeout * (1 + draws.below(15) as u32) / 10).await;
     }
-    world.sleep(timeout * (1 + draws.below(15) as u32) / 10).await;
     if !world.is_over() {
         cut_in_two(world, 4, draws);
+    }
+}
+
+/// Returns shortly after a holder has begun its release, or after three election timeouts.
+async fn wait_for_release(world: &World, holder: MachineId) {
+    let step = world.profile().election_timeout / 5;
+    for _ in 0..15 {
+        let state = world.member(holder).and_then(|member| member.witness());
+        world.sleep(step).await;
+        if !state.is_some_and(|it| it.is_acknowledging) {
+            return;
+        }
     }
 }
 
