@@ -7,7 +7,7 @@ use std::ops::ControlFlow;
 use kvorum_simulation::jobs;
 use kvorum_simulation::run::Plan;
 
-const SEEDS: u64 = 24;
+const SEEDS: u64 = 40;
 
 /// Each must show in some seed.
 const SIGNS: [&str; 6] = [
