@@ -120,7 +120,10 @@ async fn leave_behind(cluster: &Cluster, scenario: &mut Scenario, last_index: u6
         leader.ok_or(())
     })
     .await;
-    while cluster.server(leader).status().purged_index <= Some(last_index) {
+    // The member may have taken more entries between its status and its fault.
+    scenario.wait_for_writes(20).await;
+    let last_index = cluster.server(leader).status().last_index.max(Some(last_index));
+    while cluster.server(leader).status().purged_index <= last_index {
         scenario.wait_for_writes(20).await;
     }
 }
