@@ -422,7 +422,8 @@ mod tests {
 
     #[test]
     fn the_witness_goes_before_a_voter_that_responds_and_after_one_that_does_not() {
-        let (wanted, is) = (members(&[1], &[]), membership(&[1, 2, W], &[]));
+        let wanted = members(&[1], &[]);
+        let is = membership(&[1, 2, W], &[]);
         assert_eq!(step(&is, &wanted, &[W]), Some(Step::Remove(W)));
         assert_eq!(step(&is, &wanted, &[2]), Some(Step::Remove(2)));
         assert_eq!(step(&membership(&[1, W], &[]), &wanted, &[]), Some(Step::Remove(W)));
