@@ -9,5 +9,6 @@ mod scaling;
 mod script;
 mod seeds;
 mod shrinking;
+mod signs;
 mod starts;
 mod witness;

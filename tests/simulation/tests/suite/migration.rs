@@ -1,11 +1,8 @@
 //! Runs live migrations from a few seeds: nothing may be wrong, and the same seed must give the same run.
 
-use std::collections::BTreeSet;
-use std::num::NonZeroUsize;
-use std::ops::ControlFlow;
-
-use kvorum_simulation::jobs;
 use kvorum_simulation::run::Plan;
+
+use crate::signs::run_seeds;
 
 const SEEDS: u64 = 20;
 
@@ -36,15 +33,7 @@ const SIGNS: [&str; 21] = [
 
 #[test]
 fn one_side_takes_writes_in_every_seed() {
-    let mut seen = BTreeSet::new();
-    let run = |seed| Plan::draw_migration(seed).run();
-    jobs::run(1..SEEDS + 1, NonZeroUsize::new(2).unwrap(), run, |outcome| {
-        assert!(!outcome.has_failed(), "{outcome}");
-        seen.extend(outcome.faults.into_keys());
-        ControlFlow::Continue(())
-    });
-    let unseen: Vec<&str> = SIGNS.into_iter().filter(|sign| !seen.contains(sign)).collect();
-    assert!(unseen.is_empty(), "no seed shows these: {unseen:?}");
+    run_seeds(Plan::draw_migration, SEEDS, &SIGNS);
 }
 
 #[test]
