@@ -83,9 +83,9 @@ pub fn quorum(voter_count: usize) -> usize {
     voter_count.div_ceil(2) + 1
 }
 
-/// The number of followers that a holder needs to commit.
+/// The number of followers that a holder needs to commit, beside itself and the witness.
 pub fn followers_needed(voter_count: usize) -> usize {
-    (voter_count / 2).saturating_sub(1)
+    quorum(voter_count).saturating_sub(2)
 }
 
 /// The silence after which a follower is lost. It is shorter than a follower's patience, so a cut link costs no election.
@@ -174,6 +174,8 @@ mod tests {
     #[test]
     fn a_leader_that_could_not_commit_leaves_the_witness_to_the_others() {
         assert_eq!(decide(&facts("dsh", false)), None);
+        // Three members keep the witness for a moment during a membership change.
+        assert_eq!(decide(&facts("ds", false)), None);
         assert_eq!(decide(&Facts { own_stall: SECOND, ..facts("d", false) }), None);
     }
 
