@@ -97,7 +97,7 @@ async fn limit(client: &Client) {
     client.heap_set(request).await.unwrap();
 }
 
-/// The greatest memory use of a process until `ends` is set.
+/// The greatest memory use of a process until `ends` is set. A failed test ends the process, and with it this thread.
 async fn most_bytes(process: u32, ends: Arc<AtomicBool>) -> u64 {
     let watching = tokio::task::spawn_blocking(move || {
         let mut most = 0;

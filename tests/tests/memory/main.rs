@@ -32,11 +32,12 @@ fn peak_bytes(process: u32) -> u64 {
     status_bytes(process, "VmHWM:")
 }
 
+/// Panics once the process has ended. A figure of 0 would be within every limit.
 fn status_bytes(process: u32, field: &str) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
     let kib = status.lines().find_map(|line| line.strip_prefix(field));
     let kib = kib.and_then(|rest| rest.split_whitespace().next()?.parse::<u64>().ok());
-    kib.unwrap_or(0) * 1024
+    kib.expect("the process runs") * 1024
 }
 
 /// The value of an environment variable of a process.

@@ -93,6 +93,7 @@ const TESTING: &[&str] = &[
     "proptest",
     "prost",
     "rand",
+    "scopeguard",
     "serde_json",
     "stateright",
     "syn",

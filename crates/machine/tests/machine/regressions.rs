@@ -244,22 +244,21 @@ fn a_view_holds_what_the_applied_position_says_it_holds() {
     let mut fixture = Fixture::new();
     let reader = fixture.machine.reader();
     std::thread::scope(|scope| {
-        let watching = scope.spawn(|| {
-            loop {
-                // The order matters: a linearizable read waits for the position and then reads the store.
-                let Some(applied) = reader.applied() else { continue };
-                let revision = reader.store().view().revision();
-                assert!(revision >= applied.index as i64 + 2, "revision {revision} at {applied}");
-                if applied.index == 4999 {
-                    return;
-                }
+        let writing = scope.spawn(|| {
+            for number in 0..5000 {
+                fixture.put("a", &number.to_string()).unwrap();
             }
         });
-        for number in 0..5000 {
-            fixture.put("a", &number.to_string()).unwrap();
+        let mut is_written = false;
+        while !is_written {
+            is_written = writing.is_finished();
+            // The order matters: a linearizable read waits for the position and then reads the store.
+            let Some(applied) = reader.applied() else { continue };
+            let revision = reader.store().view().revision();
+            assert!(revision >= applied.index as i64 + 2, "revision {revision} at {applied}");
         }
-        watching.join().unwrap();
     });
+    assert_eq!(reader.applied().unwrap().index, 4999);
 }
 
 #[test]

@@ -161,6 +161,8 @@ fn run(view_age_max: Duration) -> Counts {
     let (stop, answered, files) = (&stop, &answered, &files);
     let begun = Instant::now();
     std::thread::scope(|scope| {
+        // The scope waits for its threads after a panic too.
+        scopeguard::defer!(stop.store(true, Ordering::Relaxed));
         let readers: Vec<_> = (0..READERS)
             .map(|seed| {
                 let reader = store.reader();

@@ -76,24 +76,26 @@ fn threads_write_read_and_purge_at_once() {
     const COUNT: u64 = 20_000;
 
     thread::scope(|scope| {
-        scope.spawn(|| {
+        // The scope waits for its threads after a panic too.
+        scopeguard::defer!(stop.store(true, Ordering::Relaxed));
+        let writing = scope.spawn(|| {
             while !stop.load(Ordering::Relaxed) {
                 if writer.step().expect("the disk works").idle {
                     thread::yield_now();
                 }
             }
         });
-        scope.spawn(|| {
+        let reading = scope.spawn(|| {
             while !stop.load(Ordering::Relaxed) {
                 if reader.step(Duration::MAX).idle {
                     thread::yield_now();
                 }
             }
         });
-        scope.spawn(|| {
+        let checking = scope.spawn(|| {
             // A reader of old entries, which reads from disk all the time.
             let mut next = 0;
-            while next < COUNT {
+            while next < COUNT && !stop.load(Ordering::Relaxed) {
                 next = next.max(log.first_index().unwrap_or(next));
                 match log.read_through(next..next + 50, 20_000) {
                     Ok(read) => {
@@ -120,10 +122,13 @@ fn threads_write_read_and_purge_at_once() {
                 log.purge(Position::new(1, index - 3000));
             }
         }
-        while synced.load(Ordering::Relaxed) < COUNT || log.stats().reads_waiting > 0 {
+        while synced.load(Ordering::Relaxed) < COUNT
+            || log.stats().reads_waiting > 0
+            || !checking.is_finished()
+        {
+            assert!(!writing.is_finished() && !reading.is_finished(), "a worker has panicked");
             thread::yield_now();
         }
-        stop.store(true, Ordering::Relaxed);
     });
     let stats = log.stats();
     assert_eq!(stats.entries, COUNT);

@@ -10,6 +10,9 @@ use crate::support::{directory, events, from, watch_all};
 use kvorum_mvcc::{Opened, Store, create};
 use kvorum_watch::{Create, Hub, Options, Reply, Step, Stream};
 
+/// Ends the wait for a thread that has panicked.
+const WAIT_TIME_MAX: Duration = Duration::from_secs(60);
+
 /// A wake signal that a thread can wait for.
 #[derive(Default)]
 struct Notifier {
@@ -24,10 +27,10 @@ impl Notifier {
     }
 
     fn wait(&self) {
-        let mut rung = self.rung.lock().unwrap();
-        while !*rung {
-            rung = self.ringing.wait(rung).unwrap();
-        }
+        let rung = self.rung.lock().unwrap();
+        let (mut rung, _) =
+            self.ringing.wait_timeout_while(rung, WAIT_TIME_MAX, |rung| !*rung).unwrap();
+        assert!(*rung, "no wake within {WAIT_TIME_MAX:?}");
         *rung = false;
     }
 }
