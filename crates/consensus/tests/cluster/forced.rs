@@ -13,7 +13,7 @@ use kvorum_types::MemberId;
 use crate::harness::files::MEMBER;
 use crate::harness::{
     CLUSTER, Cluster, Gate, NOT_STRICT, Node, Plan, PlannedFault, add, body_of, eventually, pause,
-    remove, simulate, sleep, spawn, timeout,
+    peer_url, remove, simulate, sleep, spawn, timeout,
 };
 
 /// Starts a member with the setting that forces it to form a cluster of its own.
@@ -371,6 +371,44 @@ fn a_member_that_was_forced_before_it_applied_anything_restarts_without_the_flag
         cluster.node(survivor).put("alone", "value").await.expect("one is enough");
         assert_eq!(cluster.roles(survivor), [survivor.0.cast_signed()]);
         assert!(!has_answered.load(Ordering::SeqCst), "it has answered a former peer");
+        cluster.stop().await;
+    });
+}
+
+/// Its log ends before its own addition, and lists another member at its address.
+#[test]
+fn a_member_that_was_still_catching_up_can_be_forced() {
+    simulate(|| async {
+        let mut cluster = Cluster::announced(Plan::members(3)).await;
+        let leader = cluster.leader().await;
+        cluster.node(leader).put("first", "value").await.expect("a put");
+        cluster.node(leader).put_noise("key", 100, 64 << 10).await;
+        let end = cluster.node(leader).member.status().last_index.expect("a log");
+        let joiner = MemberId(4);
+        let lost_entries = cluster.network.set_filter(move |_, to, _, message| {
+            let Body::AppendRequest(append) = body_of(message) else { return true };
+            let last = append.prev.map_or(0, |prev| prev.index) + append.entries.len() as u64;
+            to != joiner || append.entries.is_empty() || last < end
+        });
+        cluster.change(leader, add(joiner.0, true), NOT_STRICT).await.expect("it is added");
+        cluster.restart(joiner, FaultyDisk::new()).await;
+        lost_entries.happened().await;
+        eventually("it applies", || cluster.node(joiner).get_here("first").is_some()).await;
+        let disk = cluster.take(joiner).stop().await;
+        for id in 1..=3 {
+            cluster.take(MemberId(id)).kill().await;
+        }
+
+        cluster.plan.adjust = |settings| {
+            settings.force_new_cluster = true;
+            settings.peer_urls = vec![peer_url(3)];
+        };
+        cluster.restart(joiner, disk).await;
+        assert_eq!(cluster.node(joiner).get("first").await.as_deref(), Some("value"));
+        assert_eq!(cluster.roles(joiner), [4]);
+        assert_eq!(cluster.node(joiner).member.reader().members()[0].peer_urls, [peer_url(3)]);
+        sleep(Duration::from_secs(1)).await;
+        cluster.node(joiner).put("alone", "value").await.expect("one is enough");
         cluster.stop().await;
     });
 }

@@ -53,7 +53,7 @@ pub(super) async fn make_only_member(
     let Some(last) = log.last().or(log.purged()) else {
         return Err(StartError::Settings("--force-new-cluster needs a member that has a log"));
     };
-    let KnownMembers { membership, others } =
+    let KnownMembers { membership, others, is_listed } =
         known_members(settings.id, machine, log, startup).await?;
     let me = settings.id.0;
     if others.is_empty() && membership.voter_ids().eq([me]) {
@@ -86,7 +86,7 @@ pub(super) async fn make_only_member(
     let entries = vec![
         // The old cluster may use this term too, so the run id tells the two histories apart.
         entry(1, ENTRY_BLANK, Bytes::copy_from_slice(&run_id.to_le_bytes())),
-        entry(2, ENTRY_COMMANDS, commands(settings.id, &others)),
+        entry(2, ENTRY_COMMANDS, commands(settings, &others, is_listed)),
         entry(3, ENTRY_MEMBERSHIP, membership::encode(&alone)),
     ];
     let position = entries.last().map(|entry| entry.position);
@@ -146,19 +146,29 @@ fn is_applied<E: Environment>(raft: &RaftMember<E>, last: Position) -> bool {
     is_known && raft.reader.applied().is_some_and(|applied| applied.index >= last.index)
 }
 
-/// The commands that remove all other members, and promote this one in case it was a learner. The batch has no
+/// The commands that remove all other members, and make this one a voter. The batch has no
 /// incarnation, because nobody waits for its outcomes. A command that changes nothing is refused when it is applied,
 /// which does no harm.
-fn commands(me: MemberId, others: &BTreeSet<MemberId>) -> Bytes {
-    let removals = others.iter().map(|id| MemberChange::Remove { id: *id });
-    let changes = std::iter::once(MemberChange::Promote { id: me }).chain(removals);
-    reconfigure::encode_entry(me, Incarnation(0), changes)
+fn commands(settings: &Settings, others: &BTreeSet<MemberId>, is_listed: bool) -> Bytes {
+    let me = settings.id;
+    let mut changes = vec![match is_listed {
+        true => MemberChange::Promote { id: me },
+        // The last voter cannot be removed, and a predecessor may still have this member's URLs.
+        false => MemberChange::Add { id: me, peer_urls: Vec::new(), is_learner: false },
+    }];
+    changes.extend(others.iter().map(|id| MemberChange::Remove { id: *id }));
+    if !is_listed {
+        changes.push(MemberChange::Update { id: me, peer_urls: settings.own_urls().to_vec() });
+    }
+    reconfigure::encode_entry(me, Incarnation(0), changes.into_iter())
 }
 
 /// The membership according to state and log, including entries that are not committed.
 struct KnownMembers {
     membership: Membership,
     others: BTreeSet<MemberId>,
+    /// False if this member was still catching up, and its log ends before its own addition.
+    is_listed: bool,
 }
 
 async fn known_members(
@@ -191,10 +201,10 @@ async fn known_members(
     };
     replay::scan(log, replay::next_index(machine), startup, visit).await?;
     others.extend(newest.nodes().map(|(id, _)| MemberId(*id)));
-    others.remove(&me);
+    let is_listed = others.remove(&me);
     others.remove(&WITNESS);
     if is_removed {
         return Err(StartError::Removed);
     }
-    Ok(KnownMembers { membership: newest, others })
+    Ok(KnownMembers { membership: newest, others, is_listed })
 }
