@@ -10,7 +10,7 @@ use crate::harness::{CLUSTER, MEMBER, Reports, entries, small};
 use bytes::Bytes;
 use kvorum_disk::{Disk, FaultyDisk, RealDisk};
 use kvorum_types::Position;
-use kvorum_wal::{LogEntry, Options, Wal, inspect, open};
+use kvorum_wal::{Log, LogEntry, Options, Wal, inspect, open};
 
 fn open_at(disk: &Arc<dyn Disk>, dir: &Path) -> Wal {
     open(disk.clone(), dir, CLUSTER, MEMBER, small()).expect("the log opens")
@@ -63,6 +63,28 @@ fn the_log_behaves_the_same_on_both_disks() {
     assert_eq!(summaries[0], summaries[1]);
 }
 
+fn payload(index: u64) -> Bytes {
+    Bytes::from(vec![index as u8; (index % 700) as usize])
+}
+
+/// A reader of old entries, which reads from disk all the time.
+fn read_all(log: &Log, count: u64, stop: &AtomicBool) {
+    let mut next = 0;
+    while next < count && !stop.load(Ordering::Relaxed) {
+        next = next.max(log.first_index().unwrap_or(next));
+        match log.read_through(next..next + 50, 20_000) {
+            Ok(read) => {
+                for entry in read {
+                    assert_eq!(entry.position, Position::new(1, next));
+                    assert_eq!(entry.payload, payload(next));
+                    next += 1;
+                }
+            }
+            Err(error) => assert_eq!(error.kind(), std::io::ErrorKind::NotFound, "{error}"),
+        }
+    }
+}
+
 #[test]
 fn threads_write_read_and_purge_at_once() {
     let directory = tempfile::tempdir().expect("a temporary directory");
@@ -72,7 +94,6 @@ fn threads_write_read_and_purge_at_once() {
     let Wal { log, mut writer, mut reader, .. } = wal;
     let stop = Arc::new(AtomicBool::new(false));
     let synced = Arc::new(AtomicU64::new(0));
-    let payload = |index: u64| Bytes::from(vec![index as u8; (index % 700) as usize]);
     const COUNT: u64 = 20_000;
 
     thread::scope(|scope| {
@@ -92,23 +113,7 @@ fn threads_write_read_and_purge_at_once() {
                 }
             }
         });
-        let checking = scope.spawn(|| {
-            // A reader of old entries, which reads from disk all the time.
-            let mut next = 0;
-            while next < COUNT && !stop.load(Ordering::Relaxed) {
-                next = next.max(log.first_index().unwrap_or(next));
-                match log.read_through(next..next + 50, 20_000) {
-                    Ok(read) => {
-                        for entry in read {
-                            assert_eq!(entry.position, Position::new(1, next));
-                            assert_eq!(entry.payload, payload(next));
-                            next += 1;
-                        }
-                    }
-                    Err(error) => assert_eq!(error.kind(), std::io::ErrorKind::NotFound, "{error}"),
-                }
-            }
-        });
+        let checking = scope.spawn(|| read_all(&log, COUNT, &stop));
         for index in 0..COUNT {
             let synced = synced.clone();
             let done = move |outcome: std::io::Result<()>| {
