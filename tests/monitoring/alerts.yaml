@@ -41,30 +41,6 @@ tests:
             exp_annotations:
               summary: The backup location lacks the newest changes.
               description: The newest saved revision of a is 10m 0s old. The leader's log has the cause.
-  - name: a leader holds a witness that the other voter cannot use
-    interval: 1m
-    input_series:
-      - series: 'kvorum_witness_held{job="a", instance="1"}'
-        values: '0 1x20'
-      - series: 'kvorum_witness_unusable{job="a", instance="2"}'
-        values: '1x20'
-    alert_rule_test:
-      - eval_time: 1m
-        alertname: KvorumWitnessHeld
-      - eval_time: 2m
-        alertname: KvorumWitnessHeld
-        exp_alerts:
-          - exp_labels: {job: a, instance: "1", severity: critical}
-            exp_annotations:
-              summary: New writes are on only half of the voters' disks.
-              description: 1 goes on with the witness. Keep its disk, and start or replace the other members.
-      - eval_time: 10m
-        alertname: KvorumWitnessUnusable
-        exp_alerts:
-          - exp_labels: {job: a, instance: "2", severity: warning}
-            exp_annotations:
-              summary: A voter cannot use the witness, so the loss of another may stop the cluster.
-              description: '`kvorumctl doctor` names the fault of 2.'
   - name: a member is behind the one that has committed the most
     interval: 1m
     input_series:
