@@ -2,8 +2,8 @@ apiVersion: v2
 name: kvorum
 description: A replicated key-value store with etcd's API, whose members look after themselves
 type: application
-version: 0.4.0
-appVersion: 0.4.0
+version: 0.5.0
+appVersion: 0.5.0
 kubeVersion: ">=1.26.0-0"
 home: https://github.com/kvorum/kvorum
 keywords: [etcd, key-value, raft]
