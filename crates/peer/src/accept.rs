@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tracing::{debug, warn};
 
-use super::handshake::{self, Caller, HANDSHAKE_TIME_MAX, HandshakeError};
+use super::handshake::{self, Caller, HandshakeError};
 use super::host::Host;
 use super::pipe::{self, PeerRx, PeerTx};
 use super::{
@@ -105,7 +105,8 @@ async fn handle_connection<H: Host>(
     handshake: Handshake,
 ) {
     let from = socket.remote_address().map_or("unix".to_owned(), |from| from.to_string());
-    let opened = timeout(HANDSHAKE_TIME_MAX, shake_hands(&shared, socket, accepts));
+    let time_limit = shared.transport.limits.at_least_default().accept();
+    let opened = timeout(time_limit, shake_hands(&shared, socket, accepts));
     let Some(opened) = handshake.run(opened).await else {
         debug!(from, "peer connection closed: too many handshakes in progress");
         return;

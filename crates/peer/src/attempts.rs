@@ -1,6 +1,6 @@
 //! Parallel connection attempts to one peer at several addresses.
 //!
-//! The caller has at most an election timeout, and the first address may drop every packet. So the next address is
+//! The first address may drop every packet, and waiting for its time limit would delay every connection. So the next address is
 //! tried in parallel after a short head start, or at once when the attempt before it fails. The first attempt that
 //! succeeds wins, and the others are dropped.
 //!
@@ -9,9 +9,6 @@
 //! address 2      |---- connected
 //!            0  20 ms
 //! ```
-//!
-//! The alternative, one address after the other with a share of the time each, fails over long distances: there,
-//! connecting and the handshake may need most of the time, and half of it is too little even for the good address.
 
 use std::future::{Future, pending};
 use std::io;
@@ -20,8 +17,7 @@ use std::time::Duration;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use tokio::time::sleep;
 
-/// Time that an address is tried alone. Over long distances this costs an unused connection; with a longer time, a
-/// short election timeout would end before the last address is tried.
+/// Time that an address is tried alone. Over long distances this costs an unused connection.
 const HEAD_START: Duration = Duration::from_millis(20);
 
 /// Returns the first success, or the last error if there is none. An error for which `is_final` returns true ends all

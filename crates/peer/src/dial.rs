@@ -5,10 +5,11 @@ use std::net::{IpAddr, SocketAddr};
 
 use tokio::time::timeout;
 
+use super::DEAD_TIME_MAX;
 use super::attempts::first_success;
 use super::tls::PeerTls;
-use super::{CONNECT_TIME_MAX, DEAD_TIME_MAX};
 use crate::socket::Socket;
+use crate::step_limits::StepLimits;
 use crate::url::{Address, ServerUrl};
 
 /// Connects to one URL, whose host name may resolve to several addresses. The kernel closes the connection when the
@@ -17,15 +18,21 @@ pub(super) async fn dial(
     from: Option<IpAddr>,
     url: &ServerUrl,
     tls: &PeerTls,
+    limits: StepLimits,
 ) -> io::Result<Socket> {
-    let socket = dial_plain(from, url).await?;
-    if url.is_tls() { within_limit(tls.connect(url, socket)).await } else { Ok(socket) }
+    let socket = dial_plain(from, url, limits).await?;
+    if url.is_tls() { timeout(limits.tls(), tls.connect(url, socket)).await? } else { Ok(socket) }
 }
 
 /// Like [`dial`], up to the TLS handshake.
-pub(super) async fn dial_plain(from: Option<IpAddr>, url: &ServerUrl) -> io::Result<Socket> {
-    let addresses = within_limit(resolve(url.address())).await?;
-    let connect = |address| within_limit(Socket::connect_from(from, address));
+pub(super) async fn dial_plain(
+    from: Option<IpAddr>,
+    url: &ServerUrl,
+    limits: StepLimits,
+) -> io::Result<Socket> {
+    let addresses = timeout(StepLimits::RESOLVE, resolve(url.address())).await??;
+    let connect =
+        async |address| timeout(limits.connect(), Socket::connect_from(from, address)).await?;
     let attempts: Vec<_> = addresses.iter().map(connect).collect();
     let socket = first_success(attempts, |_| false).await?;
     socket.set_nodelay()?;
@@ -44,8 +51,4 @@ async fn resolve(address: &Address) -> io::Result<Vec<Address>> {
         Address::Tcp { host: host.trim_matches(['[', ']']).to_owned(), port: *port }
     };
     Ok(found.map(as_host).collect())
-}
-
-async fn within_limit<T>(connecting: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    timeout(CONNECT_TIME_MAX, connecting).await?
 }

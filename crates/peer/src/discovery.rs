@@ -21,14 +21,18 @@ use tokio::time::timeout;
 use tracing::debug;
 
 use super::dial::dial;
-use super::handshake::{self, HANDSHAKE_TIME_MAX, HandshakeError};
+use super::handshake::{self, HandshakeError};
 use super::host::Host;
 use super::join::{self, JoinCredentials};
 use super::pipe::{self, PeerRx, PeerTx};
 use super::tls::PeerTls;
 use crate::exchange::{exchange, invalid, receive, send};
+use crate::step_limits::StepLimits;
 use crate::traffic::TrafficOf;
 use crate::url::ServerUrl;
+
+/// The limits for opening the connection.
+const LIMITS: StepLimits = StepLimits::DEFAULT;
 
 /// Time limit for the reply after the handshake. The member waits for a leader, but not as long.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
@@ -72,10 +76,10 @@ async fn connect(
     pool: &BufferPool,
     tls: &PeerTls,
 ) -> io::Result<(PeerTx, PeerRx)> {
-    let socket = dial(local_address, url, tls).await?;
+    let socket = dial(local_address, url, tls, LIMITS).await?;
     let (mut tx, mut rx) = pipe::pipe(socket, pool.clone());
     let call = handshake::call_as_newcomer(&mut rx.frames, &mut tx.frames);
-    timeout(HANDSHAKE_TIME_MAX, call).await.map_err(|_| HandshakeError::TimedOut)??;
+    timeout(LIMITS.handshake(), call).await.map_err(|_| HandshakeError::TimedOut)??;
     pipe::open(&mut tx, &mut rx, TrafficOf::default());
     Ok((tx, rx))
 }

@@ -114,6 +114,14 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
 
     /// Reads the payload of the next frame; `None` if the other side closed the stream between two frames.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, FrameError> {
+        self.next_with_progress(|_| ()).await
+    }
+
+    /// Like [`FrameReader::next`]. While the payload is incomplete, `on_part` is called with its length after each read.
+    pub(crate) async fn next_with_progress(
+        &mut self,
+        mut on_part: impl FnMut(usize),
+    ) -> Result<Option<Bytes>, FrameError> {
         loop {
             if self.filling.is_none()
                 && let Some(header) = self.take_header()?
@@ -127,6 +135,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
                 if filling.bytes_missing() == 0 {
                     return checked(filling).map(Some);
                 }
+                on_part(filling.payload.len());
                 self.filling = Some(filling);
             }
             match self.read_some().await {

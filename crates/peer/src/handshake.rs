@@ -19,7 +19,6 @@
 //! removed callers that send none are refused: older versions, and those that ask for a hash.
 
 use std::io;
-use std::time::Duration;
 
 use bytes::Bytes;
 use kvorum_consensus::{Channel, OtherCluster, OtherRun, Removed};
@@ -39,9 +38,6 @@ const PROTOCOL_VERSION: u32 = 1;
 
 /// Maximum size of a handshake or its reply. Both hold a handful of numbers.
 pub(crate) const HANDSHAKE_BYTES_MAX: u32 = 256;
-
-/// Time limit for a handshake, from the first byte to the reply.
-pub(crate) const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// This member's identity, sent in every handshake.
 #[derive(Clone, Copy, Debug)]
@@ -88,8 +84,8 @@ pub(crate) enum HandshakeError {
     /// The other side closed the connection first.
     #[error("the connection was closed during the handshake")]
     Closed,
-    /// The handshake took longer than [`HANDSHAKE_TIME_MAX`].
-    #[error("no handshake within {} s", HANDSHAKE_TIME_MAX.as_secs())]
+    /// The handshake has exceeded its time limit.
+    #[error("the handshake timed out")]
     TimedOut,
     /// This member refused the caller.
     #[error("refused member {from}: {}", reason(*refusal))]

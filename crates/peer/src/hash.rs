@@ -23,7 +23,7 @@ use crate::exchange::{exchange, invalid, receive, send};
 /// Time limit for the reply: hashing much data takes a while.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// Time limit for a report, with the connection.
+/// Time limit for a report, once the connection is open.
 const REPORT_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// Time limit for a report with a check of the member's progress.
@@ -36,9 +36,8 @@ pub async fn ask_report(
     member: &Member,
     request: ReportRequest,
 ) -> io::Result<Report> {
+    let (mut tx, mut rx) = transport.connect(member.id, &member.peer_urls, Channel::Hash).await?;
     let asking = async {
-        let (mut tx, mut rx) =
-            transport.connect(member.id, &member.peer_urls, Channel::Hash).await?;
         match exchange(&mut tx, &mut rx, Body::ReportRequest(request)).await? {
             Some(Body::Report(report)) => Ok(*report),
             _ => Err(invalid("expected a report")),

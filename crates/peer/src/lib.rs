@@ -11,8 +11,8 @@
 //!
 //! | resource | limit | at the limit |
 //! |---|---|---|
-//! | connecting to one address | `CONNECT_TIME_MAX` | an error, unless another address answered |
-//! | a handshake | `HANDSHAKE_TIME_MAX`, `HANDSHAKE_BYTES_MAX` | closed |
+//! | connecting to one address | `StepLimits` | an error, unless another address answered |
+//! | a handshake | `StepLimits`, `HANDSHAKE_BYTES_MAX` | closed |
 //! | lookups of the names in a certificate | `LOOKUP_TIME_MAX`, `LOOKUPS_MAX` at once | refused with a warning |
 //! | progress within a frame | `STALL_TIME_MAX` | closed |
 //! | a dead connection | `DEAD_TIME_MAX`, by the kernel's probes | closed |
@@ -39,6 +39,7 @@ mod host;
 mod join;
 mod lobby;
 mod pipe;
+mod step_limits;
 mod tls;
 mod tls_trial;
 mod transport;
@@ -69,9 +70,6 @@ pub use pipe::{PeerRx, PeerTx};
 pub use tls::PeerTls;
 pub use traffic::{PEERS_MAX, Traffic};
 pub use transport::PeerTransport;
-
-/// Time limit for a connection attempt to one address.
-const CONNECT_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// Time after which the kernel reports a dead connection.
 const DEAD_TIME_MAX: Duration = Duration::from_secs(10);

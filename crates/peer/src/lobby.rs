@@ -11,15 +11,19 @@ use kvorum_proto::peer::message::Body;
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 
-use crate::handshake::{self, HANDSHAKE_TIME_MAX};
 use crate::join::{self, JoinCredentials};
 use crate::socket::{Listener, Socket};
+use crate::step_limits::StepLimits;
 use crate::tls::{Accepts, PeerTls};
 use crate::traffic::TrafficOf;
-use crate::{HANDSHAKES_MAX, pipe};
+use crate::{HANDSHAKES_MAX, handshake, pipe};
 
 /// Pause after a failed accept.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// Time limit for a whole connection: the handshakes, and a round trip for the request.
+const SERVE_TIME_MAX: Duration =
+    StepLimits::DEFAULT.accept().saturating_add(StepLimits::DEFAULT.connect());
 
 /// Serves a [`Lobby`] on listeners.
 pub struct LobbyPort<'a> {
@@ -40,7 +44,7 @@ impl LobbyPort<'_> {
         loop {
             tokio::select! {
                 accepted = listener.accept(), if open.len() < HANDSHAKES_MAX => match accepted {
-                    Ok(socket) => open.push(timeout(HANDSHAKE_TIME_MAX, self.serve(listener, socket))),
+                    Ok(socket) => open.push(timeout(SERVE_TIME_MAX, self.serve(listener, socket))),
                     Err(_) => sleep(ACCEPT_PAUSE).await,
                 },
                 Some(served) = open.next() => {

@@ -61,12 +61,20 @@ impl PipeTx for PeerTx {
 
 impl PipeRx for PeerRx {
     async fn receive(&mut self) -> io::Result<Option<Bytes>> {
+        self.receive_with_progress(|_| ()).await
+    }
+
+    async fn receive_with_progress(
+        &mut self,
+        on_part: impl FnMut(usize) + Send,
+    ) -> io::Result<Option<Bytes>> {
+        let receiving = self.frames.next_with_progress(on_part);
         let next = match &self.cuts {
-            None => self.frames.next().await,
+            None => receiving.await,
             Some((cuts, peer)) => tokio::select! {
                 biased;
                 () = Box::pin(cuts.wait(*peer)) => return Err(io::ErrorKind::ConnectionReset.into()),
-                next = self.frames.next() => next,
+                next = receiving => next,
             },
         };
         let message = next.inspect_err(|_| self.traffic.receives_failed.increment())?;

@@ -6,6 +6,7 @@ use kvorum_pool::BufferPool;
 use kvorum_tls::{Refusal, Tls};
 
 use crate::dial::dial_plain;
+use crate::step_limits::StepLimits;
 use crate::url::ServerUrl;
 use crate::{handshake, pipe};
 
@@ -16,8 +17,9 @@ pub(super) async fn find_fault(
     tls: &Tls,
     pool: &BufferPool,
     is_own: bool,
+    limits: StepLimits,
 ) -> Option<String> {
-    let socket = dial_plain(from, url).await.ok()?;
+    let socket = dial_plain(from, url, limits).await.ok()?;
     let socket = match socket.connect_tls(tls, url.host()).await.map_err(|it| Refusal::of(&it)) {
         Ok(_) if is_own => return None,
         Ok(socket) => socket,

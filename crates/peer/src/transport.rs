@@ -5,9 +5,9 @@ use std::io;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use kvorum_consensus::{Channel, OtherRun, Removed, TlsMode, Transport};
-use kvorum_metrics::Counter;
 use kvorum_pool::BufferPool;
 use kvorum_proto::peer::join_reply::Outcome;
 use kvorum_proto::peer::{JoinReply, Newcomer, Refusal};
@@ -18,12 +18,13 @@ use tracing::info;
 
 use super::attempts::first_success;
 use super::dial::dial;
-use super::handshake::{self, HANDSHAKE_TIME_MAX, HandshakeError, Local};
+use super::handshake::{self, HandshakeError, Local};
 use super::pipe::{self, PeerRx, PeerTx};
 use super::tls::PeerTls;
 use crate::cuts::PeerCuts;
 use crate::discovery::ask_to_join;
 use crate::join::JoinCredentials;
+use crate::step_limits::StepLimits;
 use crate::tls_trial;
 use crate::traffic::{PEERS_MAX, Traffic};
 use crate::url::ServerUrl;
@@ -40,6 +41,7 @@ pub struct PeerTransport {
     /// True once a peer has refused this member as one of another cluster.
     is_foreign: AtomicBool,
     tls: PeerTls,
+    pub(super) limits: StepLimits,
     /// The address to connect from. `None`: the system chooses one.
     local_address: Option<IpAddr>,
     /// The peers whose first connection has been logged; at most [`PEERS_MAX`].
@@ -66,6 +68,7 @@ impl PeerTransport {
             traffic,
             is_foreign: AtomicBool::new(false),
             tls: PeerTls::default(),
+            limits: StepLimits::DEFAULT,
             local_address: None,
             logged_peers: Mutex::default(),
             cuts: None,
@@ -76,6 +79,11 @@ impl PeerTransport {
     /// Uses these certificates for connections with TLS.
     pub fn with_tls(self, tls: PeerTls) -> PeerTransport {
         PeerTransport { tls, ..self }
+    }
+
+    /// Allows this time for each round trip of opening a connection.
+    pub fn with_election_timeout(self, election_timeout: Duration) -> PeerTransport {
+        PeerTransport { limits: StepLimits::new(election_timeout), ..self }
     }
 
     /// Opens connections from this address, if one is given.
@@ -134,11 +142,14 @@ impl PeerTransport {
     ) -> io::Result<(PeerTx, PeerRx)> {
         let url: ServerUrl =
             url.parse().map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
-        let socket = dial(self.local_address, &url, &self.tls).await?;
+        // Raft tries again at once, but a hash or a report that fails is missing for a long time.
+        let limits =
+            if channel == Channel::Hash { self.limits.at_least_default() } else { self.limits };
+        let socket = dial(self.local_address, &url, &self.tls, limits).await?;
         let (mut tx, mut rx) = pipe::pipe(socket, self.pool.clone());
         let call = handshake::call(local, to, channel, &mut rx.frames, &mut tx.frames);
         let called =
-            timeout(HANDSHAKE_TIME_MAX, call).await.map_err(|_| HandshakeError::TimedOut)?;
+            timeout(limits.handshake(), call).await.map_err(|_| HandshakeError::TimedOut)?;
         if let Err(HandshakeError::RefusedBy { refusal: Refusal::WrongCluster, .. }) = called {
             self.is_foreign.store(true, Ordering::Relaxed);
         }
@@ -163,7 +174,15 @@ impl Transport for PeerTransport {
 
     async fn find_tls_fault(&self, url: &str, is_own: bool) -> Option<String> {
         let url = url.parse().ok()?;
-        tls_trial::find_fault(self.local_address, &url, self.tls.files()?, &self.pool, is_own).await
+        tls_trial::find_fault(
+            self.local_address,
+            &url,
+            self.tls.files()?,
+            &self.pool,
+            is_own,
+            self.limits,
+        )
+        .await
     }
 
     async fn connect(
@@ -176,14 +195,12 @@ impl Transport for PeerTransport {
         if self.cuts.as_ref().is_some_and(|cuts| cuts.contains(to)) {
             return Err(io::ErrorKind::ConnectionRefused.into());
         }
-        let mut attempt = Attempt { failures: self.traffic.of(to).sends_failed, is_open: false };
         let attempts = peer_urls.iter().map(|url| self.connect_at(local, to, url, channel));
         let attempts: Vec<_> = attempts.collect();
         // A peer that reports this member as removed or replaced ends all attempts: other addresses would say the same.
         let is_over = |error: &io::Error| Removed::is_in(error) || OtherRun::is_in(error);
         let connected = first_success(attempts, is_over).await;
-        attempt.is_open = connected.is_ok();
-        connected
+        connected.inspect_err(|_| self.traffic.of(to).sends_failed.increment())
     }
 
     async fn announce(&self, url: &str, announcement: Newcomer) -> io::Result<JoinReply> {
@@ -198,21 +215,6 @@ impl Transport for PeerTransport {
                 Err(io::ErrorKind::ConnectionRefused.into())
             }
             _ => Ok(reply),
-        }
-    }
-}
-
-/// An attempt to connect. It counts as failed when it is dropped before the connection is open, because the caller drops
-/// it when it takes too long.
-struct Attempt {
-    failures: Counter,
-    is_open: bool,
-}
-
-impl Drop for Attempt {
-    fn drop(&mut self) {
-        if !self.is_open {
-            self.failures.increment();
         }
     }
 }

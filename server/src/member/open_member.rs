@@ -60,15 +60,16 @@ impl Opening<'_> {
             _ => identity::find(self, &tls).await?,
         };
         let traffic = metrics.traffic.clone();
-        let transport =
-            PeerTransport::new(identity.cluster, identity.member, pool.clone(), traffic)
-                .with_tls(tls)
-                .with_local_address(spec.config.network.peer_local_address)
-                .with_join_credentials(self.credentials.clone());
-        let transport = Arc::new(transport.with_cuts(spec.cuts.clone()));
         let is_joining = !identity.initialise;
+        let settings = self.settings(identity, autopilot.cloned());
+        let transport = PeerTransport::new(settings.cluster, settings.id, pool.clone(), traffic)
+            .with_tls(tls)
+            .with_election_timeout(settings.election_timeout)
+            .with_local_address(spec.config.network.peer_local_address)
+            .with_join_credentials(self.credentials.clone());
+        let transport = Arc::new(transport.with_cuts(spec.cuts.clone()));
         let start = MemberSetup {
-            settings: self.settings(identity, autopilot.cloned()),
+            settings,
             disk: self.disk.clone(),
             data_dir: dirs.member.clone(),
             wal_dir: dirs.wal.clone(),

@@ -123,7 +123,8 @@ pub trait Transport: Send + Sync + 'static {
     /// Connects to `to` at one of `peer_urls`, which may have changed since the last call, and finishes the handshake.
     /// `to` is this member's own id when it looks for another run of itself.
     ///
-    /// The caller bounds the time this may take by dropping the future.
+    /// Connecting takes several round trips, so it has no deadline as a whole. The transport limits each step, and allows an
+    /// election timeout for each round trip.
     fn connect(
         &self,
         to: MemberId,
@@ -154,4 +155,12 @@ pub trait PipeRx: Send + 'static {
     /// The next whole message, at most [`MESSAGE_BYTES_MAX`] long; `None` if the peer closed the pipe after the last
     /// message. After an error, or when the future is dropped unfinished, nothing more is received from this pipe.
     fn receive(&mut self) -> impl Future<Output = io::Result<Option<Bytes>>> + Send;
+
+    /// Like [`PipeRx::receive`]. While the message arrives in parts, `on_part` is called with the number of bytes so far.
+    fn receive_with_progress(
+        &mut self,
+        _on_part: impl FnMut(usize) + Send,
+    ) -> impl Future<Output = io::Result<Option<Bytes>>> + Send {
+        self.receive()
+    }
 }

@@ -18,11 +18,11 @@ use futures_util::future::{Either, select};
 use kvorum_tls::{CertificateDer, Refusal, check_address};
 use tokio::time::timeout;
 
-use crate::handshake::HANDSHAKE_TIME_MAX;
+use crate::step_limits::StepLimits;
 
 /// Time limit for all lookups of one check. It ends before the handshake's, so that the reason is logged.
 const LOOKUP_TIME_MAX: Duration = Duration::from_millis(1500);
-const _: () = assert!(LOOKUP_TIME_MAX.as_millis() < HANDSHAKE_TIME_MAX.as_millis());
+const _: () = assert!(LOOKUP_TIME_MAX.as_millis() < StepLimits::DEFAULT.handshake().as_millis());
 
 /// Checks that a certificate belongs to the address `from`.
 pub(crate) async fn check(certificate: &CertificateDer<'_>, from: IpAddr) -> Result<(), Refusal> {
