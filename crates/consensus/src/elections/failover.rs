@@ -106,13 +106,15 @@ impl<E: Environment> Elections<E> {
             std::future::pending::<()>().await;
         };
         // The request takes a round trip, and the candidate syncs its vote before it asks for others.
-        drop(E::timeout(self.raft.election_timeout() / 4, Box::pin(electing)).await);
+        let time_limit = self.raft.election_timeout() / 4 + self.raft.round_trips.to(candidate);
+        drop(E::timeout(time_limit, Box::pin(electing)).await);
         failed.insert(candidate);
     }
 
     /// Asks the other voters whether they have lost the leader too, and decides by their answers.
     async fn poll_voters(&self, followed: &Followed, failed: &BTreeSet<MemberId>) -> Action {
         let me = self.raft.id;
+        let asked_at = self.raft.now();
         let voter_sets = self.raft.voter_sets();
         let voters = self.raft.voters().into_iter().chain(self.raft.witness_id().map(|_| WITNESS));
         let others = voters.filter(|id| ![me, followed.leader].contains(id));
@@ -130,7 +132,10 @@ impl<E: Environment> Elections<E> {
                 electors.extend(answer);
             }
         };
-        drop(E::timeout(self.raft.heartbeat_interval() / 2, Box::pin(rest)).await);
+        let answered_by = asked_at + self.raft.longest_round_trip();
+        let time_limit =
+            answered_by.saturating_sub(self.raft.now()) + self.raft.heartbeat_interval() / 2;
+        drop(E::timeout(time_limit, Box::pin(rest)).await);
         decide(&voter_sets, &electors, failed)
     }
 

@@ -37,7 +37,10 @@ impl<E: Environment> Elections<E> {
             let choosing = E::timeout(time_limit, Box::pin(self.choose_target(to, &gone)));
             let chosen = choosing.await.map_err(|_| TransferError::Timeout)??;
             self.start_transfer(chosen).await?;
-            let electing = E::timeout(self.raft.election_timeout(), self.other_leads());
+            // The request, the votes, and the new leader's first message take two round trips.
+            let election_time_max =
+                self.raft.election_timeout() + 2 * self.raft.longest_round_trip();
+            let electing = E::timeout(election_time_max, self.other_leads());
             // A target that the caller has named is never replaced by another, so it is not probed.
             if to.is_some() {
                 break (chosen, electing.await);
@@ -151,7 +154,7 @@ impl<E: Environment> Elections<E> {
         handed.map_err(|_| TransferError::Stopped)
     }
 
-    /// The voters that can take over, because they have what this leader had at the time `within` before now. They are
+    /// The voters that can take over, because they lag by no more than `within`. They are
     /// sorted by their candidacy, and then by how much of the log they have.
     pub(crate) fn candidates(&self, within: Duration) -> Vec<MemberId> {
         // The witness votes for nobody but its holder, which may be about to stop.
@@ -192,7 +195,7 @@ impl<E: Environment> Elections<E> {
                 E::sleep(INTERVAL).await;
             }
         };
-        drop(E::timeout(self.raft.election_timeout(), Box::pin(asking)).await);
+        drop(E::timeout(self.raft.reply_time_max(leader), Box::pin(asking)).await);
         Ok(())
     }
 }

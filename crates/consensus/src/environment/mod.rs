@@ -4,6 +4,7 @@
 mod clock;
 mod errors;
 mod observe;
+mod raft_runtime;
 mod repeat_limit;
 mod runtime;
 mod settings;
@@ -24,6 +25,7 @@ pub use self::errors::{
 };
 pub(crate) use self::observe::{CommandTimer, Heartbeat, Observers, SnapshotTransfer};
 pub use self::observe::{Decision, Direction, Observation, SnapshotSaved};
+pub(crate) use self::raft_runtime::RaftRuntime;
 pub use self::repeat_limit::RepeatLimit;
 pub use self::runtime::{Runtime, TokioRuntime};
 pub(crate) use self::runtime::{random, spawn};

@@ -118,8 +118,9 @@ impl<E: Environment> Health<E> {
 
     /// True if nothing listens at a member's address. A member that refuses a handshake gives a reason.
     async fn is_port_closed(&self, id: MemberId) -> bool {
-        let dialing = Box::pin(self.peers.dialer.dial::<E::Runtime>(id, Channel::Control));
-        match E::timeout(2 * self.raft.heartbeat_interval(), dialing).await {
+        let dialing = Box::pin(self.peers.dialer.dial(id, Channel::Control));
+        let time_limit = 2 * self.raft.heartbeat_interval() + self.raft.round_trips.to(id);
+        match E::timeout(time_limit, dialing).await {
             Ok(Err(error)) => {
                 error.kind() == io::ErrorKind::ConnectionRefused && error.get_ref().is_none()
             }

@@ -31,9 +31,10 @@ impl<E: Environment> Health<E> {
         let peer = self.peers.get(asked);
         let question =
             Body::ProbeRequest(peer::ProbeRequest { level: CLUSTER_VERSION_MAX, ..request });
-        let asking = peer.control.call::<E::Runtime>(question);
-        let reply = match E::timeout(self.raft.election_timeout(), Box::pin(asking)).await {
-            Ok(Ok(Body::ProbeReply(reply))) => Some(reply),
+        let asking =
+            peer.control.call_within::<E::Runtime>(question, self.raft.reply_time_max(asked));
+        let reply = match Box::pin(asking).await {
+            Ok(Body::ProbeReply(reply)) => Some(reply),
             Ok(_) | Err(_) => None,
         };
         let now = self.raft.now();

@@ -4,8 +4,8 @@
 //! connected to all others, whoever leads. So here every member sends a small probe to every other one from time to
 //! time, and a new leader knows as much about the others as an old one.
 //!
-//! A member counts as in touch from its first answer on the current connection. An answer that does not come within an
-//! election timeout ends that, and so does a broken connection: after any gap, however short, the time starts again at
+//! A member counts as in touch from its first answer on the current connection. An answer that does not come in
+//! time ends that, and so does a broken connection: after any gap, however short, the time starts again at
 //! zero.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,8 +25,8 @@ use crate::environment::{Environment, Observation};
 pub(crate) struct PeerHealth {
     since: Mutex<BTreeMap<MemberId, ContactPeriod>>,
     pub(crate) downtimes: Downtimes,
-    /// Members with an outstanding probe.
-    asked: Mutex<BTreeSet<MemberId>>,
+    /// Members whose link is being checked for a block in one direction.
+    checked: Mutex<BTreeSet<MemberId>>,
 }
 
 /// The start of a period without gaps.
@@ -58,6 +58,11 @@ impl PeerHealth {
 
     pub(super) fn is_reachable(&self, id: MemberId) -> bool {
         self.since.lock().contains_key(&id)
+    }
+
+    /// The number of the connection on which a member is in touch.
+    fn connection_to(&self, id: MemberId) -> Option<u64> {
+        self.since.lock().get(&id).map(|period| period.connection)
     }
 
     /// The time for which a member has been in touch without a gap. None if it is not.
@@ -94,9 +99,11 @@ impl<E: Environment> Health<E> {
             self.deployments.retain(&others);
             self.one_way.retain(&others);
             self.peers.dialer.retain(&others);
-            // Each member is probed by a task of its own, so one that does not respond delays no other.
-            for id in others.into_iter().filter(|id| self.peer_health.asked.lock().insert(*id)) {
-                E::spawn(self.clone().probe_link(id));
+            self.raft.round_trips.retain(&others);
+            // Each probe has a task of its own and waits for no earlier one. So the time between two answers does not depend on
+            // the distance. The time limits of a probe bound the number of these tasks.
+            for id in others {
+                self.raft.spawn(self.clone().probe_link(id));
             }
             self.raft.pause(self.raft.election_timeout() / 4).await;
         }
@@ -121,15 +128,14 @@ impl<E: Environment> Health<E> {
         ids
     }
 
-    /// Probes these members now. Returns those that answer within an election timeout, with the time for which each has
+    /// Probes these members now. Returns those that answer in time, with the time for which each has
     /// been in touch.
     pub(crate) async fn uptimes(&self, ids: &[MemberId]) -> BTreeMap<MemberId, Duration> {
         let asking = ids.iter().map(|id| async move { Some((*id, self.uptime(*id).await?)) });
         join_all(asking).await.into_iter().flatten().collect()
     }
 
-    /// Probes a member now. Returns how long it has been in touch, or None if it does not answer within an election
-    /// timeout.
+    /// Probes a member now. Returns how long it has been in touch, or None if it does not answer in time.
     async fn uptime(&self, id: MemberId) -> Option<Duration> {
         let peer = self.peers.get(id);
         let asked_at = self.raft.now();
@@ -145,8 +151,9 @@ impl<E: Environment> Health<E> {
         // A probe that had to reconnect is no round-trip sample, and shows that the old connection broke.
         if connection == asked_on {
             let took = now.saturating_sub(asked_at);
+            self.raft.round_trips.record(id, took);
             self.observers.report(Observation::RoundTrip { peer: id, took });
-        } else if self.peer_health.is_reachable(id) {
+        } else if self.peer_health.connection_to(id).is_some_and(|known| known != connection) {
             self.observers.report(Observation::Disconnected { peer: id });
         }
         Some(self.peer_health.record_answer(id, connection, now))
@@ -160,11 +167,16 @@ impl<E: Environment> Health<E> {
     /// Probes a member, and finds out whether the link to it works in one direction only.
     async fn probe_link(self: Arc<Self>, id: MemberId) {
         let asked_at = self.raft.now();
-        match self.uptime(id).await {
-            Some(_) => self.retry_if_failed(id).await,
-            None => self.close_if_blocked(id, asked_at).await,
+        let asked_on = self.peers.get(id).control.connection_count();
+        let has_answered = self.uptime(id).await.is_some();
+        if !self.peer_health.checked.lock().insert(id) {
+            return;
         }
-        self.peer_health.asked.lock().remove(&id);
+        match has_answered {
+            true => self.retry_if_failed(id).await,
+            false => self.close_if_blocked(id, asked_at, asked_on).await,
+        }
+        self.peer_health.checked.lock().remove(&id);
     }
 }
 

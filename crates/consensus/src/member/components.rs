@@ -70,7 +70,7 @@ impl<E: Environment> Components<E> {
                 "Raft still waits for the disk: the shutdown continues without it; check the disk"
             ),
         }
-        self.raft.peers.close().await;
+        self.raft.peers.close();
         self.raft.stop.stop_workers();
         self.notifiers.notify_all();
     }

@@ -38,7 +38,7 @@ use crate::peers::messages::{
     Entry, Node, Payload, TypeConfig, Vote, codec, compression, log_id, membership,
 };
 use crate::peers::{Addresses, Greeter, Peers};
-use crate::raft::SyncReports;
+use crate::raft::{RoundTrips, SyncReports};
 use crate::raft::adapters::{Network, NetworkFactory};
 use crate::raft::witness::Witness;
 use crate::storage::{ApplierHandle, checkpoints, snapshot_receive};
@@ -180,7 +180,8 @@ fn factory(answers: Vec<Bytes>) -> NetworkFactory<Script> {
         peers: Arc::new(Peers::new(transport, addresses, greeter, PATIENCE)),
         transfers,
         applier: ApplierHandle::new(Notifier::default()),
-        silence_max: PATIENCE,
+        election_timeout: PATIENCE,
+        round_trips: Arc::new(RoundTrips::new(PATIENCE)),
         compress_bytes_min: None,
     }
 }

@@ -72,8 +72,7 @@ impl<E: Environment> PeerService<E> {
 
     /// Opens a connection, and waits until the peer takes it for a channel. None if it does not.
     async fn offer(&self, peer: MemberId) -> Option<(Channel, Tx<E>, Rx<E>)> {
-        let (mut tx, mut rx) =
-            self.peers.dialer.dial::<E::Runtime>(peer, Channel::Control).await.ok()?;
+        let (mut tx, mut rx) = self.peers.dialer.dial(peer, Channel::Control).await.ok()?;
         codec::send(&mut tx, Body::ReverseOffer(peer::ReverseOffer {})).await.ok()?;
         let (_, Body::ReverseOpen(open)) = codec::decode(rx.receive().await.ok()??).ok()? else {
             return None;
@@ -87,7 +86,8 @@ impl<E: Environment> PeerService<E> {
     async fn offer_is_lost(&self, peer: MemberId) {
         loop {
             let since = self.raft.now();
-            E::sleep(2 * self.raft.election_timeout()).await;
+            // Connecting and the peer's next report take four round trips.
+            E::sleep(2 * self.raft.election_timeout() + 4 * self.raft.round_trips.to(peer)).await;
             if self.health.one_way.blocked(since).contains(&peer) {
                 return;
             }

@@ -22,8 +22,19 @@ use crate::raft::Syncs;
 /// The most appends of one connection in Raft at a time.
 const APPENDS_MAX: usize = 64;
 
+/// The bytes of an append that must have arrived since the last progress report before the next is sent. The leader waits an
+/// election timeout for a report, so by default it drops a link that carries less than 4 KiB/s.
+const PROGRESS_BYTES_MIN: usize = 4 * 1024;
+
 /// Raft's answer to an append; none if Raft has stopped.
 type Appended<R> = BoxFuture<'static, Option<AppendResponse<R>>>;
+
+/// A message to the leader. They are sent in order, so no progress is reported while an earlier append waits for the disk.
+enum Outgoing<R: Runtime> {
+    Reply(Pending<R>),
+    /// A report that a further part of an append has arrived. It is a reply with the id 0, which no append has.
+    Progress,
+}
 
 /// An append that waits for Raft's answer.
 struct Pending<R: Runtime> {
@@ -71,10 +82,12 @@ impl<E: Environment> PeerService<E> {
     async fn receive_appends(
         &self,
         mut rx: Rx<E>,
-        pending: mpsc::Sender<Pending<E::Runtime>>,
+        pending: mpsc::Sender<Outgoing<E::Runtime>>,
         connection: &Connection,
     ) -> Result<(), CodecError> {
-        while let Ok(Some(message)) = rx.receive().await {
+        while let Ok(Some(message)) =
+            rx.receive_with_progress(self.progress_reporter(&pending)).await
+        {
             *connection.received_at.lock() = self.raft.now();
             let (id, append) = match codec::decode(message)? {
                 (id, Body::AppendRequest(append)) => (id, append),
@@ -97,26 +110,50 @@ impl<E: Environment> PeerService<E> {
             let last = request.entries.last().map(Entry::position).or(prev);
             // Closed without an answer: the peer tries again.
             let Some(appended) = self.feed(request).await else { break };
-            if pending.send(Pending { id, vote, last, appended }).await.is_err() {
+            if pending.send(Outgoing::Reply(Pending { id, vote, last, appended })).await.is_err() {
                 break;
             }
         }
         Ok(())
     }
 
+    /// Reports the progress of one message that arrives in parts, once in a heartbeat interval at most.
+    fn progress_reporter(
+        &self,
+        outgoing: &mpsc::Sender<Outgoing<E::Runtime>>,
+    ) -> impl FnMut(usize) {
+        let mut reported_at = None;
+        let mut reported_bytes = 0;
+        move |arrived_bytes| {
+            let now = self.raft.now();
+            let is_due = now >= *reported_at.get_or_insert(now) + self.raft.heartbeat_interval();
+            if is_due && arrived_bytes >= reported_bytes + PROGRESS_BYTES_MIN {
+                reported_at = Some(now);
+                reported_bytes = arrived_bytes;
+                // A full queue holds replies, which show progress as well.
+                drop(outgoing.try_send(Outgoing::Progress));
+            }
+        }
+    }
+
     async fn reply_to_appends(
         &self,
         mut tx: Tx<E>,
-        mut pending: mpsc::Receiver<Pending<E::Runtime>>,
+        mut pending: mpsc::Receiver<Outgoing<E::Runtime>>,
         connection: &Connection,
     ) {
-        while let Some(Pending { id, vote, last, appended }) = pending.recv().await {
-            let Some(response) = appended.await else { return };
-            if let (AppendEntriesResponse::Success, Some(last)) = (&response, last) {
-                connection.syncs.lock().record_acknowledged(vote, last);
-                connection.synced.notify_one();
-            }
-            let reply = self.append_reply(response);
+        while let Some(outgoing) = pending.recv().await {
+            let (id, reply) = match outgoing {
+                Outgoing::Progress => (0, peer::AppendReply::default()),
+                Outgoing::Reply(Pending { id, vote, last, appended }) => {
+                    let Some(response) = appended.await else { return };
+                    if let (AppendEntriesResponse::Success, Some(last)) = (&response, last) {
+                        connection.syncs.lock().record_acknowledged(vote, last);
+                        connection.synced.notify_one();
+                    }
+                    (id, self.append_reply(response))
+                }
+            };
             if tx.send(&[codec::encode(id, Body::AppendReply(reply))]).await.is_err() {
                 return;
             }

@@ -106,7 +106,11 @@ impl<E: Environment> Changes<E> {
         let Some(step) = next else { return false };
         tracing::info!("{step}");
         // The lock is held, so a step that cannot commit must not block membership changes for ever.
-        let taken = E::timeout(2 * within, Box::pin(self.take_step(&stored, step))).await;
+        let taken = E::timeout(
+            2 * (within + self.raft.longest_round_trip()),
+            Box::pin(self.take_step(&stored, step)),
+        )
+        .await;
         if let Ok(Err(error)) = &taken {
             let error = error.to_string();
             tracing::debug!(error, "cannot change the Raft configuration now, will retry");

@@ -252,7 +252,7 @@ impl<E: Environment> Changes<E> {
         if !matches!(checked, Err(MemberChangeError::NotEnoughStarted)) {
             return checked;
         }
-        let time_limit = 2 * self.raft.election_timeout();
+        let time_limit = self.raft.election_timeout() + self.raft.barrier_time_max();
         match E::timeout(time_limit, Box::pin(self.reads.barrier())).await {
             Ok(Ok(())) => self.check(encoded, is_strict).await,
             Ok(Err(_)) | Err(_) => checked,

@@ -1,16 +1,21 @@
 //! Requests to a peer and their replies, multiplexed over one connection.
 //!
-//! The connection is opened by the first request, and again after it broke. If no reply comes, the error says whether
-//! the request can have reached the peer. Only a request that certainly did not may be repeated by a caller that must
-//! not send it twice.
+//! The connection is opened for the first request, and again after it broke. A task of its own opens it, so a caller that
+//! gives up does not abort the attempt: connecting to a distant peer takes longer than most callers wait.
+//!
+//! If no reply comes, the error says whether the request can have reached the peer. Only a request that certainly did not
+//! may be repeated by a caller that must not send it twice.
 
 use std::collections::BTreeMap;
 use std::io;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
+use openraft::async_runtime::Select2;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
@@ -27,28 +32,42 @@ pub(crate) enum CallError {
     /// The peer has certainly not received the request.
     #[error("request not sent: {0}")]
     NotSent(Arc<io::Error>),
-    /// The connection broke after the request may have been sent.
-    #[error("no reply: the connection was lost")]
+    /// The request may have been sent. The connection broke, or the reply did not come in time.
+    #[error("no reply: the connection was lost, or the peer is too slow")]
     Lost,
 }
 
 /// A client for one channel of one peer.
 pub(crate) struct Calls<T: Transport> {
+    target: Arc<Target<T>>,
+    connection: Mutex<Option<Connection>>,
+}
+
+/// The peer and the channel, as the task of a connection needs them.
+struct Target<T: Transport> {
     dialer: Arc<Dialer<T>>,
     to: MemberId,
     channel: Channel,
-    connection: tokio::sync::Mutex<Option<Connection>>,
     /// Number of connections opened so far.
     connection_count: AtomicU64,
 }
 
-/// The send queue of an open connection, which is closed when the last clone is dropped.
-type Connection = mpsc::Sender<Request>;
+/// A connection that is open, or being opened.
+struct Connection {
+    /// The send queue. An open connection is closed when the last clone is dropped.
+    queue: mpsc::Sender<Request>,
+    /// Dropping this aborts the attempt to connect.
+    _wanted: oneshot::Sender<()>,
+}
 
 struct Request {
     body: Body,
     reply: oneshot::Sender<Result<Body, CallError>>,
+    /// Dropped once the request is sent, or has failed.
+    unsent: Option<oneshot::Sender<()>>,
 }
+
+type Reply = oneshot::Receiver<Result<Body, CallError>>;
 
 /// Requests on one connection that wait for a reply.
 #[derive(Default)]
@@ -62,70 +81,96 @@ type SharedReplies = Arc<Mutex<PendingReplies>>;
 
 impl<T: Transport> Calls<T> {
     pub(crate) fn new(dialer: Arc<Dialer<T>>, to: MemberId, channel: Channel) -> Calls<T> {
-        let connection = tokio::sync::Mutex::new(None);
-        Calls { dialer, to, channel, connection, connection_count: AtomicU64::new(0) }
+        let target = Target { dialer, to, channel, connection_count: AtomicU64::new(0) };
+        Calls { target: Arc::new(target), connection: Mutex::new(None) }
     }
 
     /// Number of connections opened so far, including the current one.
     pub(crate) fn connection_count(&self) -> u64 {
-        self.connection_count.load(Ordering::Acquire)
+        self.target.connection_count.load(Ordering::Acquire)
     }
 
     /// Sends a request and waits for its reply. There is no timeout here: the caller drops the future to give up.
     pub(crate) async fn call<R: Runtime>(&self, body: Body) -> Result<Body, CallError> {
-        if !self.dialer.versions.understands(self.to, &body) {
+        let reply = self.enqueue::<R>(body, None).await?;
+        // A sender that was dropped without a reply had left the queue, so the request may have been sent.
+        reply.await.unwrap_or(Err(CallError::Lost))
+    }
+
+    /// Like [`Calls::call`], with a time limit that begins when the request is sent. Until then the transport limits the
+    /// time, by the progress of connecting and of the requests before this one.
+    pub(crate) async fn call_within<R: Runtime>(
+        &self,
+        body: Body,
+        time_limit: Duration,
+    ) -> Result<Body, CallError> {
+        let (unsent, sent) = oneshot::channel();
+        let reply = self.enqueue::<R>(body, Some(unsent)).await?;
+        drop(sent.await);
+        let reply = R::timeout(time_limit, reply).await;
+        reply.ok().and_then(Result::ok).unwrap_or(Err(CallError::Lost))
+    }
+
+    /// Closes the connection once its last request is sent, or aborts the attempt to open it.
+    pub(crate) fn close(&self) {
+        *self.connection.lock() = None;
+    }
+
+    async fn enqueue<R: Runtime>(
+        &self,
+        body: Body,
+        unsent: Option<oneshot::Sender<()>>,
+    ) -> Result<Reply, CallError> {
+        if !self.target.dialer.versions.understands(self.target.to, &body) {
             return Err(not_sent(io::ErrorKind::Unsupported));
         }
         let (reply, replied) = oneshot::channel();
-        let connection = self.connection::<R>().await?;
-        let request = Request { body, reply };
-        if let Err(unsent) = connection.send(request).await {
-            // The connection broke since its last use. The request was not sent, so it is safe to retry on a new
-            // connection.
-            let connection = self.reconnect::<R>().await?;
-            if connection.send(unsent.0).await.is_err() {
-                return Err(not_sent(io::ErrorKind::ConnectionReset));
+        let queued = self.queue::<R>().send(Request { body, reply, unsent }).await;
+        queued.map_err(|_| not_sent(io::ErrorKind::ConnectionReset))?;
+        Ok(replied)
+    }
+
+    /// The send queue of the connection. Begins to open a new connection if the last one has ended.
+    fn queue<R: Runtime>(&self) -> mpsc::Sender<Request> {
+        let mut slot = self.connection.lock();
+        slot.take_if(|connection| connection.queue.is_closed());
+        let connection = slot.get_or_insert_with(|| {
+            let (queue, requests) = mpsc::channel(REQUESTS_MAX);
+            let (wanted, unwanted) = oneshot::channel();
+            spawn::<R>(self.target.clone().run_connection::<R>(requests, unwanted));
+            Connection { queue, _wanted: wanted }
+        });
+        connection.queue.clone()
+    }
+}
+
+impl<T: Transport> Target<T> {
+    /// Opens a connection, and sends the queued requests until it ends.
+    async fn run_connection<R: Runtime>(
+        self: Arc<Self>,
+        mut queue: mpsc::Receiver<Request>,
+        unwanted: oneshot::Receiver<()>,
+    ) {
+        let connecting = Box::pin(self.dialer.connect::<R>(self.to, self.channel));
+        let (tx, rx) = match R::select2(unwanted, connecting).await {
+            Select2::First(_) => {
+                return fail_queued(queue, io::ErrorKind::ConnectionAborted.into());
             }
-        }
-        // A sender that was dropped without a reply had left the queue, so the request may have been sent.
-        replied.await.unwrap_or(Err(CallError::Lost))
-    }
-
-    async fn connection<R: Runtime>(&self) -> Result<Connection, CallError> {
-        let mut slot = self.connection.lock().await;
-        match &*slot {
-            Some(connection) if !connection.is_closed() => Ok(connection.clone()),
-            Some(_) | None => Ok(slot.insert(self.connect::<R>().await?).clone()),
-        }
-    }
-
-    async fn reconnect<R: Runtime>(&self) -> Result<Connection, CallError> {
-        let mut slot = self.connection.lock().await;
-        let connection = self.connect::<R>().await?;
-        Ok(slot.insert(connection).clone())
-    }
-
-    async fn connect<R: Runtime>(&self) -> Result<Connection, CallError> {
-        let connected = self.dialer.connect::<R>(self.to, self.channel).await;
-        let (tx, rx) = connected.map_err(|error| CallError::NotSent(Arc::new(error)))?;
+            Select2::Second(Err(error)) => return fail_queued(queue, error),
+            Select2::Second(Ok(pipe)) => pipe,
+        };
         self.connection_count.fetch_add(1, Ordering::AcqRel);
-        let (requests, queue) = mpsc::channel(REQUESTS_MAX);
         let pending = SharedReplies::default();
-        let (ended_tx, ended_rx) = oneshot::channel();
-        // The two tasks end together. Then the queue is closed, and the next request opens a new connection.
-        spawn::<R>(send_requests::<R>(tx, queue, pending.clone(), ended_rx));
-        let from = self.to;
-        let warnings = self.dialer.greeter.warnings.clone();
+        let (ended_tx, ended) = oneshot::channel::<()>();
+        let receiving = pending.clone();
         spawn::<R>(async move {
-            receive_replies(from, rx, &pending, &warnings).await;
+            receive_replies(self.to, rx, &receiving, &self.dialer.greeter.warnings).await;
             drop(ended_tx);
         });
-        Ok(requests)
-    }
-
-    /// Closes the connection once its last request is answered.
-    pub(crate) async fn close(&self) {
-        *self.connection.lock().await = None;
+        // Sending ends with receiving. Then the queue is closed, and the next request opens a new connection.
+        R::select2(pin!(send_requests(tx, &mut queue, &pending)), ended).await;
+        fail_queued(queue, io::ErrorKind::ConnectionReset.into());
+        fail_pending(&pending);
     }
 }
 
@@ -133,37 +178,36 @@ fn not_sent(kind: io::ErrorKind) -> CallError {
     CallError::NotSent(Arc::new(io::Error::from(kind)))
 }
 
-async fn send_requests<R: Runtime>(
+async fn send_requests(
     mut tx: impl PipeTx,
-    mut queue: mpsc::Receiver<Request>,
-    pending: SharedReplies,
-    ended: oneshot::Receiver<()>,
+    queue: &mut mpsc::Receiver<Request>,
+    pending: &SharedReplies,
 ) {
-    let sending = async {
-        let mut id = 0;
-        while let Some(Request { body, reply }) = queue.recv().await {
-            // The caller has cancelled while the request was queued.
-            if reply.is_closed() {
-                continue;
-            }
-            id += 1;
-            // Registered before sending, because the reply can arrive before `send` returns.
-            if !wait_for_reply(&pending, id, reply) {
-                break;
-            }
-            if tx.send(&[codec::encode(id, body)]).await.is_err() {
-                break;
-            }
+    let mut id = 0;
+    while let Some(Request { body, reply, unsent }) = queue.recv().await {
+        // The caller has cancelled while the request was queued.
+        if reply.is_closed() {
+            continue;
         }
-    };
-    let ended = async { drop(ended.await) };
-    R::select2(Box::pin(sending), Box::pin(ended)).await;
-    // Requests that are still queued were certainly not sent. Those that wait for a reply may have been.
+        id += 1;
+        // Registered before sending, because the reply can arrive before `send` returns.
+        if !wait_for_reply(pending, id, reply) {
+            break;
+        }
+        if tx.send(&[codec::encode(id, body)]).await.is_err() {
+            break;
+        }
+        drop(unsent);
+    }
+}
+
+/// Closes a send queue. The requests in it were certainly not sent.
+fn fail_queued(mut queue: mpsc::Receiver<Request>, error: io::Error) {
+    let error = Arc::new(error);
     queue.close();
     while let Ok(request) = queue.try_recv() {
-        let _ = request.reply.send(Err(not_sent(io::ErrorKind::ConnectionReset)));
+        let _ = request.reply.send(Err(CallError::NotSent(error.clone())));
     }
-    fail_pending(&pending);
 }
 
 /// Registers a request that waits for a reply. False if the connection is closed.

@@ -39,11 +39,11 @@ pub(crate) struct Peer<T: Transport> {
 
 impl<T: Transport> Peer<T> {
     /// Closes the connections for requests. The next request opens a new one.
-    pub(crate) async fn close(&self) {
-        self.control.close().await;
-        self.forward.close().await;
-        self.writes.close().await;
-        self.repair.close().await;
+    pub(crate) fn close(&self) {
+        self.control.close();
+        self.forward.close();
+        self.writes.close();
+        self.repair.close();
     }
 
     /// Ends the peer's append stream if it still needs an entry up to `last`. False if that was requested before.
@@ -77,9 +77,9 @@ impl<T: Transport> Peers<T> {
         transport: Arc<T>,
         addresses: Arc<Addresses>,
         greeter: Greeter,
-        connect_timeout: Duration,
+        election_timeout: Duration,
     ) -> Peers<T> {
-        let dialer = Arc::new(Dialer::new(transport, addresses.clone(), greeter, connect_timeout));
+        let dialer = Arc::new(Dialer::new(transport, addresses.clone(), greeter, election_timeout));
         Peers {
             refusals: dialer.greeter.refusals.clone(),
             warnings: dialer.greeter.warnings.clone(),
@@ -108,11 +108,11 @@ impl<T: Transport> Peers<T> {
     }
 
     /// Closes all connections.
-    pub(crate) async fn close(&self) {
+    pub(crate) fn close(&self) {
         self.dialer.retain(&[]);
         let known = std::mem::take(&mut *self.known.lock());
         for peer in known.into_values() {
-            peer.close().await;
+            peer.close();
         }
     }
 }

@@ -20,6 +20,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -43,8 +44,12 @@ use super::runs::OpenedBy;
 use super::versions::Versions;
 use crate::environment::{Channel, OtherRun, PipeRx, PipeTx, Runtime, Transport};
 
-/// A direct connection has a head start of `1 / HEAD_START_PART` of the time limit.
+/// A direct connection has a head start of `1 / HEAD_START_PART` of an election timeout.
 const HEAD_START_PART: u32 = 4;
+
+/// The round trips of an announcement or of a trial of TLS, which each get an election timeout: one for TCP, two for TLS 1.2,
+/// one for the handshake, and two for the challenge and the request.
+const EXCHANGE_ROUND_TRIPS: u32 = 6;
 
 /// Gets connections to all peers.
 pub(crate) struct Dialer<T: Transport> {
@@ -54,12 +59,12 @@ pub(crate) struct Dialer<T: Transport> {
     pub(super) versions: Arc<Versions>,
     /// True while this member calls no peer, because it may be a copy of a running one, or is being forced.
     is_quiet: AtomicBool,
-    /// The time limit for getting a connection.
+    /// The time limit for one round trip.
     timeout: Duration,
     offers: Mutex<BTreeMap<MemberId, Offer<T>>>,
     offered: Notify,
-    /// The start of the last attempt for each peer, if it has failed.
-    failures: Mutex<BTreeMap<MemberId, Duration>>,
+    /// The time from the start to the end of the last attempt for each peer, if it has failed.
+    failures: Mutex<BTreeMap<MemberId, Range<Duration>>>,
 }
 
 /// The newest connection that a peer has offered.
@@ -67,24 +72,6 @@ enum Offer<T: Transport> {
     Open(Pipe<T>),
     /// It was taken at this time, so the next one is on its way.
     Taken(Duration),
-}
-
-/// An attempt to get a connection. It counts as failed unless it is ended, because callers drop it when it takes too long.
-struct Attempt<'a, T: Transport> {
-    dialer: &'a Dialer<T>,
-    to: MemberId,
-    began: Duration,
-    is_connected: bool,
-}
-
-impl<T: Transport> Drop for Attempt<'_, T> {
-    fn drop(&mut self) {
-        let mut failures = self.dialer.failures.lock();
-        match self.is_connected {
-            true => failures.remove(&self.to),
-            false => failures.insert(self.to, self.began),
-        };
-    }
 }
 
 impl<T: Transport> Dialer<T> {
@@ -117,7 +104,8 @@ impl<T: Transport> Dialer<T> {
         url: &str,
         is_own: bool,
     ) -> Option<String> {
-        R::timeout(self.timeout, Box::pin(self.transport.find_tls_fault(url, is_own))).await.ok()?
+        let trying = Box::pin(self.transport.find_tls_fault(url, is_own));
+        R::timeout(EXCHANGE_ROUND_TRIPS * self.timeout, trying).await.ok()?
     }
 
     /// Makes all attempts to get a connection fail, until [`Dialer::allow_calls`].
@@ -141,16 +129,23 @@ impl<T: Transport> Dialer<T> {
 
     /// True if another process with this member's id, `me`, answers at one of `urls`.
     pub(crate) async fn finds_other_run<R: Runtime>(&self, me: MemberId, urls: &[String]) -> bool {
-        let asking = async {
-            let (mut tx, mut rx) = self.transport.connect(me, urls, Channel::Control).await?;
-            tx.send(&[self.greeter.encode(None)]).await?;
-            greeting::of(&rx.receive().await?.unwrap_or_default())
-        };
-        match R::timeout(self.timeout, Box::pin(asking)).await {
-            Ok(Ok(reply)) => reply.is_some_and(|reply| reply.run_id != self.greeter.run_id),
-            Ok(Err(error)) => OtherRun::is_in(&error),
-            Err(_) => false,
+        match self.ask_once::<R>(me, urls, &[self.greeter.encode(None)]).await {
+            Ok(reply) => reply.is_some_and(|reply| reply.run_id != self.greeter.run_id),
+            Err(error) => OtherRun::is_in(&error),
         }
+    }
+
+    /// Sends one message on a connection of its own, and returns the greeting of the reply.
+    async fn ask_once<R: Runtime>(
+        &self,
+        to: MemberId,
+        urls: &[String],
+        message: &[Bytes],
+    ) -> io::Result<Option<peer::Greeting>> {
+        let (mut tx, mut rx) = Box::pin(self.transport.connect(to, urls, Channel::Control)).await?;
+        tx.send(message).await?;
+        let reply = R::timeout(self.timeout, Box::pin(rx.receive())).await;
+        greeting::of(&reply.map_err(|_| io::ErrorKind::TimedOut)??.unwrap_or_default())
     }
 
     /// Probes a member of a forced cluster, which is no peer of this member. Records only a refusal because of that force,
@@ -164,15 +159,10 @@ impl<T: Transport> Dialer<T> {
         if self.is_quiet.load(Ordering::Acquire) {
             return;
         }
-        let asking = async {
-            let urls = callable(self.tls_mode(), urls.to_vec());
-            let (mut tx, mut rx) = self.transport.connect(id, &urls, Channel::Control).await?;
-            let probe = peer::ProbeRequest { level: CLUSTER_VERSION_MAX, ..Default::default() };
-            let probe = codec::encode(0, Body::ProbeRequest(probe));
-            tx.send(&[self.greeter.encode(None), probe]).await?;
-            greeting::of(&rx.receive().await?.unwrap_or_default())
-        };
-        if let Ok(Ok(Some(reply))) = R::timeout(self.timeout, Box::pin(asking)).await
+        let urls = callable(self.tls_mode(), urls.to_vec());
+        let probe = peer::ProbeRequest { level: CLUSTER_VERSION_MAX, ..Default::default() };
+        let message = [self.greeter.encode(None), codec::encode(0, Body::ProbeRequest(probe))];
+        if let Ok(Some(reply)) = self.ask_once::<R>(id, &urls, &message).await
             && reply.refusal() == Refusal::RemovedByForce
             && !reply.members.iter().any(|member| is_peer(MemberId(member.id)))
         {
@@ -190,7 +180,7 @@ impl<T: Transport> Dialer<T> {
             return None;
         }
         let sending = Box::pin(self.transport.announce(url, announcement));
-        R::timeout(self.timeout, sending).await.ok()?.ok()
+        R::timeout(EXCHANGE_ROUND_TRIPS * self.timeout, sending).await.ok()?.ok()
     }
 
     /// The encoded greeting with which this member refuses a peer.
@@ -212,22 +202,21 @@ impl<T: Transport> Dialer<T> {
         to: MemberId,
         channel: Channel,
     ) -> io::Result<Pipe<T>> {
-        self.attempt::<R>(to, self.connect_either_way::<R>(to, channel)).await
+        self.attempt(to, self.connect_either_way::<R>(to, channel)).await
     }
 
     /// Opens a connection to a peer at its URLs.
-    pub(crate) async fn dial<R: Runtime>(
-        &self,
-        to: MemberId,
-        channel: Channel,
-    ) -> io::Result<Pipe<T>> {
-        self.attempt::<R>(to, self.connect_directly(to, channel)).await
+    pub(crate) async fn dial(&self, to: MemberId, channel: Channel) -> io::Result<Pipe<T>> {
+        self.attempt(to, self.connect_directly(to, channel)).await
     }
 
-    /// True if the last attempt to get a connection to a peer has failed, and began lately and not before `since`.
+    /// True if the last attempt to get a connection to a peer has failed lately, and did not begin before `since`.
     pub(crate) fn cannot_connect(&self, to: MemberId, since: Duration) -> bool {
-        let since = since.max(self.greeter.clock.now().saturating_sub(3 * self.timeout));
-        self.failures.lock().get(&to).is_some_and(|began| *began >= since)
+        let lately = self.greeter.clock.now().saturating_sub(3 * self.timeout);
+        self.failures
+            .lock()
+            .get(&to)
+            .is_some_and(|failed| failed.start >= since && failed.end >= lately)
     }
 
     /// Keeps a connection that a peer offers, in place of its last offer.
@@ -242,7 +231,7 @@ impl<T: Transport> Dialer<T> {
         self.failures.lock().retain(|id, _| ids.contains(id));
     }
 
-    async fn attempt<R: Runtime>(
+    async fn attempt(
         &self,
         to: MemberId,
         connecting: impl Future<Output = io::Result<Pipe<T>>> + Send,
@@ -253,12 +242,13 @@ impl<T: Transport> Dialer<T> {
                 "this member calls no peer yet",
             ));
         }
-        let mut attempt =
-            Attempt { dialer: self, to, began: self.greeter.clock.now(), is_connected: false };
-        let connected = R::timeout(self.timeout, Box::pin(connecting)).await;
-        let pipe = connected.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
-        attempt.is_connected = true;
-        Ok(pipe)
+        let began = self.greeter.clock.now();
+        let connected = Box::pin(connecting).await;
+        match &connected {
+            Ok(_) => self.failures.lock().remove(&to),
+            Err(_) => self.failures.lock().insert(to, began..self.greeter.clock.now()),
+        };
+        connected
     }
 
     async fn connect_directly(&self, to: MemberId, channel: Channel) -> io::Result<Pipe<T>> {
@@ -276,19 +266,20 @@ impl<T: Transport> Dialer<T> {
     ) -> io::Result<Pipe<T>> {
         // The direct attempt gets a head start. An offered connection is used if that fails or hangs.
         let mut direct = Box::pin(self.connect_directly(to, channel));
-        let reversed = async {
-            R::sleep(self.timeout / HEAD_START_PART).await;
-            self.take_offer(to, channel).await
+        let mut reversed = Box::pin(self.take_offer(to, channel));
+        let error = match R::timeout(self.timeout / HEAD_START_PART, &mut direct).await {
+            Ok(Ok(pipe)) => return Ok(pipe),
+            Ok(Err(error)) => error,
+            Err(_) => match R::select2(&mut direct, &mut reversed).await {
+                Select2::First(Ok(pipe)) | Select2::Second(Some(pipe)) => return Ok(pipe),
+                Select2::First(Err(error)) => error,
+                Select2::Second(None) => return direct.await,
+            },
         };
-        let first = R::select2(&mut direct, Box::pin(reversed)).await;
-        match first {
-            Select2::First(Err(error)) if self.is_offering(to) => {
-                self.take_offer(to, channel).await.ok_or(error)
-            }
-            Select2::First(connected) => connected,
-            Select2::Second(Some(pipe)) => Ok(pipe),
-            Select2::Second(None) => direct.await,
+        if !self.is_offering(to) {
+            return Err(error);
         }
+        R::timeout(self.timeout, reversed).await.ok().flatten().ok_or(error)
     }
 
     fn is_offering(&self, peer: MemberId) -> bool {

@@ -132,10 +132,19 @@ impl<Rx: PipeRx> GreetingRx<Rx> {
 
 impl<Rx: PipeRx> PipeRx for GreetingRx<Rx> {
     async fn receive(&mut self) -> io::Result<Option<Bytes>> {
+        self.receive_with_progress(|_| ()).await
+    }
+
+    async fn receive_with_progress(
+        &mut self,
+        on_part: impl FnMut(usize) + Send,
+    ) -> io::Result<Option<Bytes>> {
         if let Some(first) = self.first.take() {
             return Ok(Some(first));
         }
-        let Some(message) = self.inner.receive().await? else { return Ok(None) };
+        let Some(message) = self.inner.receive_with_progress(on_part).await? else {
+            return Ok(None);
+        };
         self.check(&message)?.map_err(refused)?;
         Ok(Some(message))
     }

@@ -70,8 +70,8 @@ pub(crate) enum ReadPosition {
 
 /// The time at which each other member last confirmed this leader.
 ///
-/// - Each time is when the request was sent, not when the answer arrived, so a slow link does not make a confirmation
-///   look newer than it is.
+/// - Each time is when the answer was due: a usual round trip after the request. So an answer that was held up does not look
+///   newer than it is, and a distant member does not look silent. No read rests on these times.
 #[derive(Default)]
 pub(crate) struct Confirmations {
     confirmed: Mutex<Confirmed>,
@@ -86,15 +86,15 @@ struct Confirmed {
 }
 
 impl Confirmations {
-    /// Records that `by` had not voted for a leader after `term` when it was asked at `asked_at`.
-    fn record(&self, term: u64, by: MemberId, asked_at: Duration) {
+    /// Records that `by` had not voted for a leader after `term` by an answer that was due at `due_at`.
+    fn record(&self, term: u64, by: MemberId, due_at: Duration) {
         let mut confirmed = self.confirmed.lock();
         if confirmed.term < term {
             *confirmed = Confirmed { term, at: BTreeMap::new() };
         }
         if confirmed.term == term {
             let at = confirmed.at.entry(by).or_default();
-            *at = asked_at.max(*at);
+            *at = due_at.max(*at);
         }
     }
 
@@ -173,7 +173,7 @@ impl<E: Environment> RaftMember<E> {
     /// reported entry is not committed in time.
     pub(crate) async fn confirm(self: &Arc<Self>) -> Option<Position> {
         // Another round would wait for newer reports. So with less time than a voter may lag, none might ever succeed.
-        let deadline = self.now() + self.report_lag_max();
+        let deadline = self.now() + self.report_lag_max() + self.longest_round_trip();
         let start = self.openraft.with_raft_state(RoundStart::of::<E::Runtime>).await.ok()??;
         let reports = start.committed.map(|committed| self.sync_reports.after(committed));
         let mut reports = reports.unwrap_or_default();
@@ -251,7 +251,8 @@ impl<E: Environment> RaftMember<E> {
             let asked_at = self.now();
             if let Some(answer) = self.newest_vote(by, term).await {
                 if answer.voted_term <= term {
-                    self.confirmations.record(term, by, asked_at);
+                    let due_at = self.now().min(asked_at + self.round_trips.to(by));
+                    self.confirmations.record(term, by, due_at);
                 } else {
                     // The reply to a heartbeat tells openraft of the later vote.
                     drop(self.openraft.trigger().heartbeat().await);
@@ -275,7 +276,7 @@ impl<E: Environment> RaftMember<E> {
         }
     }
 
-    /// Asks a peer for the newest vote that it has saved. None if it does not answer within an election timeout.
+    /// Asks a peer for the newest vote that it has saved. None if it does not answer in time.
     async fn newest_vote(&self, by: MemberId, term: u64) -> Option<Answer> {
         let candidate = self.id.0;
         let withdrawn = self.sync_reports.to_withdraw(by, self.log.committed());
@@ -290,7 +291,7 @@ impl<E: Environment> RaftMember<E> {
         let peer = self.peers.get(by);
         let asking = peer.control.call::<E::Runtime>(question);
         let Ok(Ok(Body::VoteReply(reply))) =
-            E::timeout(self.election_timeout(), Box::pin(asking)).await
+            E::timeout(self.reply_time_max(by), Box::pin(asking)).await
         else {
             return None;
         };
@@ -425,7 +426,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_counts_for_its_term_and_from_when_it_was_asked_for() {
+    fn an_answer_counts_for_its_term_and_from_when_it_was_due() {
         let confirmations = Confirmations::default();
         confirmations.record(7, MemberId(2), seconds(5));
         confirmations.record(7, MemberId(2), seconds(3));

@@ -32,7 +32,6 @@ impl<E: Environment> RaftMember<E> {
         self.leadership.now()
     }
 
-    /// Also the time limit for a request to another member, before it is sent again.
     pub(crate) fn election_timeout(&self) -> Duration {
         self.settings.election_timeout
     }
@@ -174,7 +173,9 @@ impl<E: Environment> RaftMember<E> {
     /// Sends a request that may be repeated to the leader. None if it does not answer in time, or before it is replaced.
     pub(crate) async fn ask_leader(&self, leader: VotedLeader, request: Body) -> Option<Body> {
         let peer = self.peers.get(leader.id);
-        let asking = E::timeout(self.election_timeout(), peer.forward.call::<E::Runtime>(request));
+        // The leader may have to pass a read barrier first.
+        let time_limit = self.round_trips.to(leader.id) + self.barrier_time_max();
+        let asking = E::timeout(time_limit, peer.forward.call::<E::Runtime>(request));
         match E::select2(pin!(asking), pin!(self.leader_is_replaced(leader))).await {
             Select2::First(reply) => reply.ok()?.ok(),
             Select2::Second(()) => None,

@@ -7,6 +7,7 @@ mod leadership;
 mod log_events;
 mod member;
 mod progress;
+mod round_trips;
 mod status;
 mod sync_reports;
 mod view;
@@ -29,6 +30,7 @@ pub(crate) use self::early_commit::{Syncs, WithdrawnReport};
 pub(crate) use self::leadership::LeadershipTracker;
 pub(crate) use self::log_events::LogEvents;
 pub(crate) use self::progress::Progress;
+pub(crate) use self::round_trips::RoundTrips;
 pub use self::status::{Leadership, Status};
 pub(crate) use self::sync_reports::SyncReports;
 pub(crate) use self::view::{OpenRaft, VotedLeader};
@@ -49,6 +51,7 @@ pub(crate) struct RaftMember<E: Environment> {
     pub(crate) sync_reports: Arc<SyncReports>,
     pub(crate) withdrawn_report: WithdrawnReport,
     pub(crate) progress: Progress,
+    pub(crate) round_trips: Arc<RoundTrips>,
     pub(crate) witness: Arc<Witness>,
     pub(crate) stop: Arc<Stop>,
     /// True once this member answers leaders and candidates. A member with an unused log waits until its peers have

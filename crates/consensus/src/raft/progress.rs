@@ -16,7 +16,7 @@ use super::RaftMember;
 use crate::environment::Environment;
 
 /// The number of samples that cover the time for which they are kept.
-const SAMPLES_MIN: u32 = 16;
+const SAMPLES_MIN: u32 = 32;
 
 /// Samples of this leader's last log index, over the longest lag that is ever asked for.
 #[derive(Default)]
@@ -71,7 +71,8 @@ impl<E: Environment> RaftMember<E> {
     pub(crate) fn record_last_index(&self, leading_term: Option<u64>) {
         let Some(term) = leading_term else { return };
         let end = self.last_index();
-        self.progress.record(term, self.now(), end, self.election_timeout());
+        // An election timeout, and a round trip of the same length.
+        self.progress.record(term, self.now(), end, 2 * self.election_timeout());
     }
 
     /// True if `id` has confirmed this leader within the given time. This member always hears itself; if it does not lead,
@@ -108,11 +109,11 @@ impl<E: Environment> RaftMember<E> {
         others.map(|(_, matched)| matched).fold(applied, Option::min)
     }
 
-    /// True if `id` answers, and holds what this leader's log held at the time `within` before now, an election timeout at
-    /// most.
+    /// True if `id` answers, and lags by no more than `within`, an election timeout at most. The round trip to it does not
+    /// count as lag.
     pub(crate) fn keeps_up(&self, id: MemberId, within: Duration) -> bool {
         let Some(term) = self.leading_term() else { return false };
-        let end = self.progress.end(term, self.now(), within);
+        let end = self.progress.end(term, self.now(), within + self.round_trips.to(id));
         let end = end.unwrap_or_else(|| self.last_index());
         self.is_heard(id, self.election_timeout())
             && self.matched(id).is_some_and(|matched| matched.index >= end)

@@ -62,8 +62,8 @@ impl<E: Environment> ReadIndex<E> {
     /// such leader now.
     async fn round(&self, leader: Option<VotedLeader>) -> Option<Position> {
         let leader = leader?;
-        let time_limit = self.raft.election_timeout();
         if self.raft.is_me(leader.id) {
+            let time_limit = self.raft.barrier_time_max();
             return E::timeout(time_limit, Box::pin(self.raft.confirm())).await.ok()?;
         }
         self.ask_leader(leader).await
@@ -135,7 +135,7 @@ impl<E: Environment> ReadIndex<E> {
         let leader = self.raft.voted_leader()?;
         if self.raft.is_me(leader.id) {
             let reading = Box::pin(self.reads.index_for_follower());
-            return E::timeout(self.raft.election_timeout(), reading).await.ok()?;
+            return E::timeout(self.raft.barrier_time_max(), reading).await.ok()?;
         }
         self.ask_leader(leader).await
     }

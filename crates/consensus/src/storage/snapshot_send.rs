@@ -40,8 +40,9 @@ const _: () = assert!(CHUNK_BYTES < MESSAGE_BYTES_MAX, "a chunk is sent as one m
 const CHUNKS_AHEAD_MAX: u64 = 8;
 /// The longest silence of the other side before the transfer is aborted.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(10);
-/// The lowest rate at which a receiver may take a snapshot, counting only the time spent waiting for it.
-const RATE_MIN: MinRate = MinRate { bytes_per_second: 200 * 1024, window: Duration::from_secs(30) };
+/// The lowest rate at which a receiver may take a snapshot, counting only the time spent waiting for it. It is a quarter of
+/// 1 Mbit/s, because a link that narrow also carries entries, and perhaps a snapshot for another member.
+const RATE_MIN: MinRate = MinRate { bytes_per_second: 30 * 1024, window: Duration::from_secs(30) };
 
 /// The header of a snapshot, and its bytes.
 type Opened = (peer::SnapshotHeader, Arc<Mutex<CheckpointReader>>);

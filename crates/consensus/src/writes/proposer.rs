@@ -107,10 +107,11 @@ impl<E: Environment> Writer<E> {
         let proposals = &self.proposals;
         let request = peer::ForwardRequest { entry: next.entry, term: leader.term };
         let peer = self.raft.peers.get(leader.id);
-        let call = peer.writes.call::<E::Runtime>(Body::ForwardRequest(request));
-        let reply = E::timeout(self.raft.election_timeout(), call).await;
+        let time_limit = self.raft.reply_time_max(leader.id);
+        let reply =
+            peer.writes.call_within::<E::Runtime>(Body::ForwardRequest(request), time_limit).await;
         // Only a request that was never sent may be retried. After a lost reply, a retry could apply the batch twice.
-        let outcome = match reply.unwrap_or(Err(CallError::Lost)) {
+        let outcome = match reply {
             Ok(Body::ForwardReply(peer::ForwardReply { outcome: Some(outcome) })) => outcome,
             Err(CallError::NotSent(_)) => return proposals.not_appended(&[sequence]),
             Ok(_) | Err(CallError::Lost) => return proposals.unknown(sequence),

@@ -21,7 +21,8 @@ use crate::raft::adapters::{
 };
 use crate::raft::witness::Witness;
 use crate::raft::{
-    Confirmations, LeadershipTracker, Progress, RaftMember, SyncReports, WithdrawnReport,
+    Confirmations, LeadershipTracker, Progress, RaftMember, RoundTrips, SyncReports,
+    WithdrawnReport,
 };
 use crate::storage::Transfers;
 
@@ -42,7 +43,6 @@ pub(super) async fn build_raft<E: Environment>(
     let history = Arc::new(own_history(machine, log, startup).await?);
     let listed = settings.autopilot.as_ref().map(|it| it.listed.clone()).unwrap_or_default();
     let addresses = Addresses::new(Some(machine.reader()), peer_list).with_listed(listed);
-    // A connection takes two round trips, and the election timeout is about ten.
     let timeout = settings.election_timeout;
     let Transfers { warnings, clock, checkpoints, .. } = transfers.clone();
     let greeter = Greeter::new(parts.run_id, Some(history.clone()), warnings, clock, timeout);
@@ -54,11 +54,13 @@ pub(super) async fn build_raft<E: Environment>(
     log_store.record_leaderships(parts.run_id, history.clone());
     let sync_reports = Arc::new(SyncReports::new(log_store.events.clone()));
     let witness = Arc::new(witness(setup, parts)?);
+    let round_trips = Arc::new(RoundTrips::new(timeout));
     let network = NetworkFactory {
         peers: peers.clone(),
         transfers: transfers.clone(),
         applier: applier.clone(),
-        silence_max: timeout,
+        election_timeout: timeout,
+        round_trips: round_trips.clone(),
         compress_bytes_min: settings.append_compression_bytes,
         sync_reports: sync_reports.clone(),
         witness: witness.clone(),
@@ -85,6 +87,7 @@ pub(super) async fn build_raft<E: Environment>(
         sync_reports,
         withdrawn_report: WithdrawnReport::default(),
         progress: Progress::default(),
+        round_trips,
         witness,
         stop: stop.clone(),
         admitted: watch::Sender::new(false),
@@ -136,8 +139,8 @@ fn config(settings: &Settings) -> Config {
     let election = millis(settings.election_timeout);
     Config {
         cluster_name: settings.cluster.to_string(),
-        // Raft also uses this as the time limit of a heartbeat, for the round trip and the syncs that it waits
-        // for. So it gets as much time as an election allows, and `leader_publisher` sends them more often.
+        // `leader_publisher` sends the heartbeats. This is the longest time for which one waits for a reply before the
+        // next is sent (`raft::adapters::heartbeats`).
         heartbeat_interval: heartbeat.max(election * 3 / 10),
         heartbeat_min_interval: Some(heartbeat / 2),
         // A follower waits until its promise to the leader ends after `election_timeout_max`, then for a random time

@@ -160,9 +160,7 @@ async fn fetch_from<E: Environment>(
     transfers: &Transfers,
 ) -> io::Result<Position> {
     let urls = addresses.of(from);
-    let connecting = setup.transport.connect(from, &urls, Channel::Snapshot);
-    let connected = E::timeout(setup.settings.election_timeout, connecting).await;
-    let (mut tx, mut rx) = connected.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
+    let (mut tx, mut rx) = setup.transport.connect(from, &urls, Channel::Snapshot).await?;
     let header = snapshot_receive::request::<E::Runtime>(&mut tx, &mut rx, purged).await?;
     // An older snapshot would leave a gap between the state and the first entry of the log.
     if header.index < purged {

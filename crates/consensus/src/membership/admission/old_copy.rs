@@ -24,6 +24,7 @@ use std::sync::Arc;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use kvorum_proto::peer;
 use kvorum_types::{MemberId, Position};
+use parking_lot::Mutex;
 
 use super::{StartCheck, moved};
 use crate::environment::{Environment, FatalError, SmallFile, small_file};
@@ -200,7 +201,9 @@ impl<E: Environment> StartCheck<E> {
     ) -> Option<(MemberId, Missing)> {
         let mut unanswered = self.health.others();
         let peer_count = unanswered.len();
-        let ask = |&peer: &MemberId| async move { (peer, self.answer_of(found, peer).await) };
+        let unprobed = &Mutex::new(unanswered.clone());
+        let ask =
+            |&peer: &MemberId| async move { (peer, self.answer_of(found, peer, unprobed).await) };
         let mut answers: FuturesUnordered<_> = unanswered.iter().map(ask).collect();
         let mut deadline = self.raft.now() + self.raft.election_timeout();
         loop {
@@ -211,6 +214,10 @@ impl<E: Environment> StartCheck<E> {
                     None => unanswered.retain(|id| *id != peer),
                 },
                 Ok(None) => return None,
+                // Connecting to a distant peer takes longer than an election timeout.
+                Err(_) if !unprobed.lock().is_empty() => {
+                    deadline = self.raft.now() + self.raft.heartbeat_interval() / 4;
+                }
                 // Unresponsive peers do not block the start, but a member refused as a duplicate needs at least one answer.
                 Err(_) => {
                     if let Some(reason) = self.duplicate(&unanswered) {
@@ -253,9 +260,18 @@ impl<E: Environment> StartCheck<E> {
     }
 
     /// Probes a peer until it answers. A peer without a log cannot refute a saved finding: its disk may only be missing.
-    async fn answer_of(&self, found: OwnDisk, peer: MemberId) -> peer::ProbeReply {
+    ///
+    /// The peer is removed from `unprobed` once its first probe has succeeded or failed.
+    async fn answer_of(
+        &self,
+        found: OwnDisk,
+        peer: MemberId,
+        unprobed: &Mutex<Vec<MemberId>>,
+    ) -> peer::ProbeReply {
         loop {
-            if let Some(reply) = self.health.probe(peer, self.raft.id).await
+            let reply = self.health.probe(peer, self.raft.id).await;
+            unprobed.lock().retain(|id| *id != peer);
+            if let Some(reply) = reply
                 && (reply.begun || found.saved.is_none())
             {
                 return reply;

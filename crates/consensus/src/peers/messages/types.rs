@@ -13,7 +13,7 @@ use openraft::impls::{BoxedErrorSource, InlineBatch};
 use openraft::raft::responder::Responder;
 use openraft::vote::leader_id_std;
 
-use crate::environment::Runtime;
+use crate::environment::{RaftRuntime, Runtime};
 
 /// The first entry of a new leader: the id of its leadership, or no payload.
 pub(crate) const ENTRY_BLANK: u8 = 0;
@@ -48,7 +48,7 @@ impl<R: Runtime> RaftTypeConfig for TypeConfig<R> {
     type Vote = Vote;
     type Payload = Payload;
     type Entry = Entry;
-    type AsyncRuntime = R;
+    type AsyncRuntime = RaftRuntime<R>;
     type Responder<T>
         = Completion<T>
     where

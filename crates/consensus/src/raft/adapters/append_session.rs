@@ -1,5 +1,8 @@
 //! Sends a stream of appends to one follower, many at a time. Replies are matched by id, and given to Raft in the order of the
 //! appends.
+//!
+//! On a narrow link a large append takes many seconds. So the connection counts as lost only after a silence, and the follower
+//! breaks that silence with progress reports while an append arrives (`member::peer_appends`).
 
 use std::collections::VecDeque;
 use std::io;
@@ -7,11 +10,14 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use futures_util::stream::{self, Stream, StreamExt};
 use kvorum_proto::peer;
 use kvorum_proto::peer::message::Body;
 use kvorum_types::{MemberId, Position};
-use openraft::async_runtime::Select3;
+use openraft::async_runtime::Select2;
 use openraft::base::BoxStream;
 use openraft::errors::RPCError;
 use openraft::raft::AppendEntriesRequest;
@@ -22,7 +28,7 @@ use super::results::{Appended, append_result, lost, unreachable};
 use crate::environment::{Channel, PipeRx, PipeTx, RepeatLimit, Runtime, Transport};
 use crate::peers::messages::{LogId, TypeConfig, Vote, codec, position};
 use crate::peers::{GreetingTx, Peer, Peers};
-use crate::raft::SyncReports;
+use crate::raft::{RoundTrips, SyncReports};
 
 /// The most appends in flight to one follower.
 const APPENDS_MAX: usize = 64;
@@ -32,9 +38,39 @@ type Replies = BoxStream<'static, (u64, peer::AppendReply)>;
 
 /// An append connection: the sending half, and the replies from the receiving half.
 pub(super) struct AppendPipe<Tx> {
-    tx: Tx,
+    sender: Sender<Tx>,
     replies: Replies,
     notices: Notices,
+}
+
+/// The sending half of a connection. A message that the socket does not take at once is sent while replies are read, so it
+/// does not delay the commit of the entries before it.
+enum Sender<Tx> {
+    Idle(Tx),
+    Sending(BoxFuture<'static, io::Result<Tx>>),
+    /// A send has failed.
+    Broken,
+}
+
+impl<Tx: PipeTx> Sender<Tx> {
+    /// Sends as much of a message as the socket takes now. [`Sender::flush`] sends the rest.
+    fn start(&mut self, parts: Vec<Bytes>) -> io::Result<()> {
+        let Sender::Idle(mut tx) = std::mem::replace(self, Sender::Broken) else {
+            return Err(io::ErrorKind::NotConnected.into());
+        };
+        *self = Sender::Sending(async move { tx.send(&parts).await.map(|()| tx) }.boxed());
+        self.flush().now_or_never().unwrap_or(Ok(()))
+    }
+
+    /// Waits until the last message is sent. Nothing is lost when the wait is aborted.
+    async fn flush(&mut self) -> io::Result<()> {
+        if let Sender::Sending(sending) = self {
+            let sent = sending.await;
+            *self = Sender::Broken;
+            *self = Sender::Idle(sent?);
+        }
+        Ok(())
+    }
 }
 
 /// The connection for entries to one follower, and its settings. It outlives the sessions.
@@ -43,7 +79,8 @@ pub(super) struct AppendLink<T: Transport> {
     pub(super) peer: Arc<Peer<T>>,
     pub(super) peers: Arc<Peers<T>>,
     pub(super) sync_reports: Arc<SyncReports>,
-    pub(super) silence_max: Duration,
+    pub(super) election_timeout: Duration,
+    pub(super) round_trips: Arc<RoundTrips>,
     pub(super) compress_bytes_min: Option<usize>,
     /// The open connection. The mutex is never locked: it only makes this type `Sync`, which half of a pipe need not be.
     pub(super) pipe: Mutex<Option<AppendPipe<GreetingTx<T::Tx>>>>,
@@ -55,7 +92,8 @@ impl<T: Transport> AppendLink<T> {
         let AppendLink { peers, sync_reports, .. } = self;
         let (tx, rx) = peers.dialer.connect::<R>(self.to, Channel::Append).await?;
         let replies = append_replies(self.to, rx, peers.warnings.clone());
-        Ok(AppendPipe { tx, replies, notices: Notices::new(self.to, sync_reports.clone()) })
+        let notices = Notices::new(self.to, sync_reports.clone());
+        Ok(AppendPipe { sender: Sender::Idle(tx), replies, notices })
     }
 }
 
@@ -108,6 +146,8 @@ enum Event<R: Runtime> {
     Answer(Option<(u64, peer::AppendReply)>),
     /// The leader has a sync to report.
     ReportDue,
+    /// The rest of a message was sent, or that has failed.
+    Flushed(io::Result<()>),
 }
 
 impl<'a, R: Runtime, T: Transport, S> Session<'a, T, S>
@@ -128,12 +168,13 @@ where
                 return Some(Err(self.fail(lost("the follower needs entries no longer kept"))));
             }
             let sent = match self.event().await {
-                Ok(Event::Append(Some(request))) => self.send(request).await,
+                Ok(Event::Append(Some(request))) => self.send(request),
                 Ok(Event::Append(None)) => {
                     self.input = None;
                     continue;
                 }
-                Ok(Event::ReportDue) => self.notify(None).await,
+                Ok(Event::ReportDue) => self.notify(None),
+                Ok(Event::Flushed(result)) => result,
                 Ok(Event::Answer(Some((id, reply)))) => match self.answered(id, reply) {
                     Some(result) => return Some(result),
                     None => continue,
@@ -170,63 +211,66 @@ where
             }
             return Ok(Event::Append(request));
         };
+        let AppendPipe { sender, replies, notices } = pipe;
         let waiting = self.pending.len();
-        let input = &mut self.input;
-        // Backpressure: with a full window, no append is taken from Raft until a reply arrives.
-        let next = async {
-            match input {
-                Some(input) if waiting < APPENDS_MAX => input.next().await,
-                Some(_) | None => std::future::pending().await,
-            }
-        };
-        let replies = &mut pipe.replies;
         let answer = async {
             // An idle connection owes no reply, so it has no timeout. It is still read, to notice a close.
             if waiting == 0 {
                 return Ok(replies.next().await);
             }
-            R::timeout(self.link.silence_max, replies.next()).await
+            let silence_max = self.link.election_timeout + self.link.round_trips.to(self.link.to);
+            R::timeout(silence_max, replies.next()).await
         };
-        match R::select3(pin!(answer), pin!(next), pin!(pipe.notices.report_due())).await {
-            Select3::First(Ok(answer)) => Ok(Event::Answer(answer)),
-            Select3::First(Err(_)) => Err(lost("the peer did not answer an append in time")),
-            Select3::Second(request) => Ok(Event::Append(request)),
-            Select3::Third(()) => Ok(Event::ReportDue),
+        // Backpressure: with a full window, no append is taken from Raft until a reply arrives.
+        let input = self.input.as_mut().filter(|_| waiting < APPENDS_MAX);
+        let output = async move {
+            if matches!(sender, Sender::Sending(_)) {
+                return Event::Flushed(sender.flush().await);
+            }
+            let next = async {
+                match input {
+                    Some(input) => input.next().await,
+                    None => std::future::pending().await,
+                }
+            };
+            match R::select2(pin!(next), pin!(notices.report_due())).await {
+                Select2::First(request) => Event::Append(request),
+                Select2::Second(()) => Event::ReportDue,
+            }
+        };
+        match R::select2(pin!(answer), pin!(output)).await {
+            Select2::First(Ok(answer)) => Ok(Event::Answer(answer)),
+            Select2::First(Err(_)) => Err(lost("the peer did not answer an append in time")),
+            Select2::Second(event) => Ok(event),
         }
-    }
-
-    /// Takes the connection out for sending: if that is dropped halfway, the connection is closed with it.
-    fn take_pipe(&mut self) -> io::Result<AppendPipe<GreetingTx<T::Tx>>> {
-        self.link.pipe.get_mut().take().ok_or_else(|| io::ErrorKind::NotConnected.into())
     }
 
     /// Sends a notice, if the follower learns something from it.
-    async fn notify(&mut self, committed: Option<Position>) -> io::Result<()> {
-        let mut pipe = self.take_pipe()?;
-        if let Some(notice) = pipe.notices.next(committed) {
-            codec::send(&mut pipe.tx, Body::Notice(notice)).await?;
-        }
-        *self.link.pipe.get_mut() = Some(pipe);
-        Ok(())
+    fn notify(&mut self, committed: Option<Position>) -> io::Result<()> {
+        let pipe = self.link.pipe.get_mut().as_mut().ok_or(io::ErrorKind::NotConnected)?;
+        let Some(notice) = pipe.notices.next(committed) else { return Ok(()) };
+        pipe.sender.start(vec![codec::encode(0, Body::Notice(notice))])
     }
 
     /// Sends an append, or a notice in place of one that has only a commit index.
-    async fn send(&mut self, request: AppendEntriesRequest<TypeConfig<R>>) -> io::Result<()> {
+    fn send(&mut self, request: AppendEntriesRequest<TypeConfig<R>>) -> io::Result<()> {
         let committed = request.leader_commit.as_ref().map(position);
-        let pipe = self.link.pipe.get_mut().as_ref();
-        let takes_notices = pipe.is_some_and(|pipe| pipe.notices.are_taken());
+        let pipe = self.link.pipe.get_mut().as_mut().ok_or(io::ErrorKind::NotConnected)?;
         if std::mem::replace(&mut self.has_sent, true)
-            && takes_notices
+            && pipe.notices.are_taken()
             && request.entries.is_empty()
         {
-            return self.notify(committed).await;
+            return self.notify(committed);
         }
-        let mut pipe = self.take_pipe()?;
         self.link.next_id += 1;
         let id = self.link.next_id;
         let synced = pipe.notices.for_append(committed);
-        let parts = codec::encode_append(id, &request, synced, self.link.compress_bytes_min);
-        pipe.tx.send(&parts).await?;
+        pipe.sender.start(codec::encode_append(
+            id,
+            &request,
+            synced,
+            self.link.compress_bytes_min,
+        ))?;
         let prev = request.prev_log_id;
         let last = request.entries.last().map(|entry| entry.log_id).or(prev);
         self.pending.push_back(Pending { id, vote: request.vote, prev, last });
@@ -240,12 +284,11 @@ where
             next_index(last.as_ref()),
             "the entries from {prev:?} to {last:?} have a gap"
         );
-        *self.link.pipe.get_mut() = Some(pipe);
         Ok(())
     }
 
     fn answered(&mut self, id: u64, reply: peer::AppendReply) -> Option<Appended<R>> {
-        // The reply belongs to an append of an earlier stream, which nobody waits for any more.
+        // A progress report, whose id is 0, or the reply to an append of an earlier stream, which nobody waits for any more.
         if self.pending.front().is_none_or(|pending| id < pending.id) {
             return None;
         }

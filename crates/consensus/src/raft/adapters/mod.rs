@@ -1,6 +1,7 @@
 //! openraft's storage and network, on top of the write-ahead log, the state and the connections.
 
 mod append_session;
+mod heartbeats;
 mod log;
 mod network;
 mod notices;

@@ -1,6 +1,6 @@
 //! Raft's network layer: sends appends, votes, heartbeats, leadership transfers and snapshots to peers.
 //!
-//! Log entries have a connection of their own (`append_session`). Votes, heartbeats and transfers are calls on the peer's
+//! Log entries have a connection of their own (`append_session`). Votes, `heartbeats` and transfers are calls on the peer's
 //! control connection. Messages to the witness are answered here (`witness`).
 
 use std::future::Future;
@@ -27,14 +27,15 @@ use openraft::raft::{
 use parking_lot::Mutex;
 
 use super::append_session::{AppendLink, Session};
-use super::results::{Appended, Voted, append_result, call_error, codec_error, lost};
+use super::heartbeats::{Follower, Heartbeats};
+use super::results::{Appended, Voted, call_error, codec_error, lost};
 use super::state_machine::RaftSnapshot;
 use super::witness::WitnessLink;
-use crate::environment::{Channel, Direction, Heartbeat, Runtime, Transport};
+use crate::environment::{Channel, Direction, Runtime, Transport};
 use crate::peers::messages::{Node, TypeConfig, Vote, codec, position};
 use crate::peers::{Peer, Peers};
-use crate::raft::SyncReports;
 use crate::raft::witness::Witness;
+use crate::raft::{RoundTrips, SyncReports};
 use crate::storage::snapshot_send::{self, Source};
 use crate::storage::{ApplierHandle, SnapshotData, Transfers};
 
@@ -43,8 +44,8 @@ pub(crate) struct NetworkFactory<T: Transport> {
     pub(crate) peers: Arc<Peers<T>>,
     pub(crate) transfers: Transfers,
     pub(crate) applier: ApplierHandle,
-    /// The longest time without a reply to an append before the connection counts as lost.
-    pub(crate) silence_max: Duration,
+    pub(crate) election_timeout: Duration,
+    pub(crate) round_trips: Arc<RoundTrips>,
     /// The length from which on an entry is compressed, in bytes. None: entries are not compressed.
     pub(crate) compress_bytes_min: Option<usize>,
     pub(crate) sync_reports: Arc<SyncReports>,
@@ -67,6 +68,8 @@ struct PeerLink<T: Transport> {
     factory: Arc<NetworkFactory<T>>,
     peer: Arc<Peer<T>>,
     appends: AppendLink<T>,
+    /// The mutex is never locked: it only makes this type `Sync`.
+    heartbeats: Mutex<Heartbeats>,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -105,38 +108,27 @@ impl<T: Transport> NetworkFactory<T> {
             peer: peer.clone(),
             peers: self.peers.clone(),
             sync_reports: self.sync_reports.clone(),
-            silence_max: self.silence_max,
+            election_timeout: self.election_timeout,
+            round_trips: self.round_trips.clone(),
             compress_bytes_min: self.compress_bytes_min,
             pipe: Mutex::new(None),
             next_id: 0,
         };
-        let link = PeerLink { to, factory: self.clone(), peer, appends };
+        let heartbeats = Mutex::default();
+        let link = PeerLink { to, factory: self.clone(), peer, appends, heartbeats };
         Network { purpose, link: Link::Peer(Box::new(link)) }
     }
 }
 
 impl<T: Transport> PeerLink<T> {
     async fn heartbeat<R: Runtime>(
-        &self,
+        &mut self,
         request: AppendEntriesRequest<TypeConfig<R>>,
+        wait_max: Duration,
     ) -> Appended<R> {
-        let prev = request.prev_log_id;
-        let body = Body::AppendRequest(peer::AppendRequest {
-            vote: Some(codec::vote_to_wire(&request.vote)),
-            prev: prev.as_ref().map(codec::log_id_to_wire),
-            leader_commit: request.leader_commit.as_ref().map(codec::log_id_to_wire),
-            entries: Vec::new(),
-            leader_synced: None,
-        });
-        // Raft drops this future when there is no answer in time.
-        let observers = &self.factory.transfers.observers;
-        let mut heartbeat = Heartbeat { observers, peer: self.to, is_answered: false };
-        let reply = self.peer.control.call::<R>(body).await.map_err(|error| call_error(&error))?;
-        heartbeat.is_answered = true;
-        match reply {
-            Body::AppendReply(reply) => append_result(reply, prev, prev),
-            _ => Err(lost("the peer answered an append with another message")),
-        }
+        let observers = self.factory.transfers.observers.clone();
+        let follower = Follower { id: self.to, peer: self.peer.clone(), observers };
+        self.heartbeats.get_mut().send(follower, request, wait_max).await
     }
 }
 
@@ -144,7 +136,7 @@ impl<R: Runtime, T: Transport> NetStreamAppend<TypeConfig<R>> for Network<T> {
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
-        _option: RPCOption,
+        option: RPCOption,
     ) -> BoxFuture<'s, Result<BoxStream<'s, Appended<R>>, RPCError<TypeConfig<R>>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig<R>>> + Send + Unpin + 'static,
@@ -161,9 +153,10 @@ impl<R: Runtime, T: Transport> NetStreamAppend<TypeConfig<R>> for Network<T> {
                 }))
             }
             (Link::Peer(link), Purpose::Heartbeats) => {
-                Box::pin(stream::unfold((link, input), async |(link, mut input)| {
+                let wait_max = option.hard_ttl();
+                Box::pin(stream::unfold((link, input), move |(link, mut input)| async move {
                     let request = input.next().await?;
-                    Some((link.heartbeat(request).await, (link, input)))
+                    Some((link.heartbeat(request, wait_max).await, (link, input)))
                 }))
             }
         };

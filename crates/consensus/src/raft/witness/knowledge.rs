@@ -74,7 +74,7 @@ pub(crate) struct Knowledge {
     pub(crate) refusal: Option<Refusal>,
     /// The reason why this member must not ask for the witness now.
     pub(crate) ban: Option<Fault>,
-    /// True if the last answer took longer than Raft waits for a vote.
+    /// True if the last answer took over half an election timeout, after which a candidate may begin its next election.
     pub(crate) is_slow: bool,
     /// The requests for a vote since the last write that was answered in time, and the time before which no other follows.
     pub(super) unanswered_votes: u32,

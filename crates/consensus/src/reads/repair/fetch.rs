@@ -118,7 +118,7 @@ impl<E: Environment> Fetcher<E> {
 
     /// Waits until this member has applied all that its peers had. False if that takes long.
     async fn catch_up(&self) -> bool {
-        let barrier = E::timeout(self.raft.election_timeout(), Box::pin(self.reads.barrier()));
+        let barrier = E::timeout(self.raft.barrier_time_max(), Box::pin(self.reads.barrier()));
         matches!(barrier.await, Ok(Ok(())))
     }
 
@@ -213,7 +213,7 @@ impl<E: Environment> Fetcher<E> {
             Ok(Ok(Body::RecordsReply(reply))) => Some(reply),
             Ok(_) => None,
             Err(_) => {
-                calls.close().await;
+                calls.close();
                 None
             }
         }
