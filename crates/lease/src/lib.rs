@@ -22,6 +22,10 @@
 //! again, or the rest stored in its checkpoint, plus an election timeout. A lease can therefore live too long, but
 //! never too short.
 //!
+//! All deadlines are readings of the [`LeaseClock`], which pauses during an outage. After an outage, clients need a moment to
+//! reconnect. So each lease gets a **grace period** ([`Deadlines::grant_grace`]), but only once for each renewal: otherwise
+//! repeated outages would keep an abandoned lease alive for ever.
+//!
 //! # The phases of a lease on the leader
 //!
 //! ```text
@@ -33,13 +37,15 @@
 //!                 |                                           |                      v (remaining 0)
 //!                 +------- event: checkpoint cleared ---------|------------------ Clearing
 //!   any of them, deadline passed -- due --> Ending -- event: revoked --> gone
-//!                                              | revoke_failed
-//!                                              +--> due again
+//!                                           ^  | revoke_failed
+//!                                       due |  v
+//!                                          Overdue
 //! ```
 //!
 //! - Once a checkpoint is requested, a renewal must wait until the checkpoint is cleared through the log. Otherwise it
 //!   would remain although the lease was renewed, and the next leader would revoke the lease too early.
-//! - A lease whose deadline has passed cannot be renewed any more. It is revoked, unless a new leader takes over first.
+//! - A keep-alive that arrives after the deadline renews nothing. The lease is revoked, unless a new leader takes over or
+//!   an outage begins before it is due.
 //!
 //! # Costs
 //!
@@ -54,8 +60,10 @@ mod table;
 
 pub mod chunk;
 
+mod clock;
 mod deadlines;
 
+pub use clock::{LeaseClock, Moment};
 pub use deadlines::{Deadlines, LeaseCounts, Renewal};
 pub use event::Event;
 pub use owners::OwnerRuns;

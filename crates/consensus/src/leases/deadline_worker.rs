@@ -6,7 +6,7 @@ use kvorum_machine::AlarmKind;
 use kvorum_types::LeaseId;
 
 use super::decisions::{Decision, Job};
-use super::lease_deadlines::{LeaderState, LeaseDeadlines, Slot, State};
+use super::lease_deadlines::{LeaseDeadlines, Slot, State};
 use crate::environment::Step;
 
 /// Maximum time between two readings of the clock while there are leases. The clock may jump: a sleeping thread does not
@@ -30,27 +30,28 @@ impl LeaseDeadlines {
     pub(crate) fn step(&self) -> Step {
         let mut state = self.state.lock();
         state.sleeps = false;
-        let leading_term = state.leads.map(|leads| leads.term);
+        let leading_term = state.leading_term;
         let is_held = self.is_corrupt();
         // Clients could not renew leases that ended during a CORRUPT alarm, so all restart, as with a new leader.
         let is_released = std::mem::replace(&mut state.is_held, is_held) && !is_held;
         if state.active_term.is_some() && (state.active_term != leading_term || is_released) {
             state.active_term = None;
+            state.awaiting_space.clear();
             let known = state.deadlines.demote();
             // Dropping the deadlines of many leases takes a while, so the lock is released first.
             drop(state);
             drop(known);
             return Step::Again;
         }
-        let Some(leads) = state.leads else { return Step::Wait(None) };
-        if state.active_term.is_none() && !self.promote(&mut state, leads) {
+        let Some(term) = leading_term else { return Step::Wait(None) };
+        if state.active_term.is_none() && !self.promote(&mut state, term) {
             return Step::Wait(Some(APPLY_INTERVAL));
         }
         let is_scanning = state.deadlines.promote_step(PROMOTION_STEP);
         if !is_scanning {
-            self.log_promotion(&mut state, leads.term);
+            self.log_promotion(&mut state, term);
         }
-        let is_decided = leads.is_confirmed && !is_held && self.decide(&mut state, leads.term);
+        let is_decided = !is_held && self.decide(&mut state, term);
         let wait = self.wait(&mut state);
         drop(state);
         if is_decided {
@@ -64,13 +65,14 @@ impl LeaseDeadlines {
     }
 
     /// Starts to keep the deadlines. False if entries of earlier leaders may not be applied yet.
-    fn promote(&self, state: &mut State, leads: LeaderState) -> bool {
-        let has_applied = self.reader.applied().is_some_and(|applied| applied.term == leads.term);
+    fn promote(&self, state: &mut State, term: u64) -> bool {
+        let has_applied = self.reader.applied().is_some_and(|applied| applied.term == term);
         if has_applied {
-            state.active_term = Some(leads.term);
-            let now = state.pauses.lease_time(self.clock.now());
-            state.deadlines.promote(self.reader.leases(), now, self.extend);
-            state.promotes_since = Some(self.clock.now());
+            let now = self.lease_time(state);
+            state.active_term = Some(term);
+            state.deadlines.promote(self.reader.leases(), now, self.grace_period);
+            state.promotes_since = Some(self.clocks.elapsed.now());
+            self.confirmation_due.notify_one();
         }
         has_applied
     }
@@ -80,7 +82,7 @@ impl LeaseDeadlines {
         let Some(begun) = state.promotes_since.take() else { return };
         let leases = state.deadlines.stats().known_count;
         let waited = begun.saturating_sub(state.leads_since);
-        let walked = self.clock.now().saturating_sub(begun);
+        let walked = self.clocks.elapsed.now().saturating_sub(begun);
         tracing::info!(
             term,
             leases,
@@ -96,7 +98,7 @@ impl LeaseDeadlines {
         if !matches!(state.slot, Slot::Free) {
             return false;
         }
-        let now = state.pauses.lease_time(self.clock.now());
+        let now = state.clock.confirmed();
         // Checkpoints and expiry take turns, so that neither delays the other.
         for _ in 0..2 {
             let decision = if state.is_checkpoints_turn {
@@ -126,22 +128,26 @@ impl LeaseDeadlines {
         due
     }
 
+    /// Decides when the worker runs again. The notifier wakes it earlier: if a job ends, if the leadership changes, and if the
+    /// lease clock is confirmed beyond a deadline.
     fn wait(&self, state: &mut State) -> Step {
-        let next = [state.deadlines.next_due(), state.deadlines.next_checkpoint()];
-        let Some(next) = next.into_iter().flatten().min() else {
+        if !state.has_deadlines() {
             state.sleeps = true;
             return Step::Wait(None);
-        };
-        let is_busy = !matches!(state.slot, Slot::Free);
-        let is_unconfirmed = state.leads.is_none_or(|leads| !leads.is_confirmed);
-        let left = next.saturating_sub(state.pauses.lease_time(self.clock.now()));
-        // The notifier wakes the worker earlier if a job ends or the leadership changes.
-        let time = if is_busy || is_unconfirmed || state.is_held || state.pauses.is_paused() {
-            CHECK_INTERVAL
-        } else {
-            left.min(CHECK_INTERVAL)
-        };
-        Step::Wait(Some(time))
+        }
+        let now = self.lease_time(state);
+        let confirmed = state.clock.confirmed();
+        let can_decide = matches!(state.slot, Slot::Free) && !state.is_held;
+        let next = state.next_decision().filter(|_| can_decide);
+        match next {
+            Some(next) if next <= confirmed => Step::Again,
+            Some(next) if next <= now => {
+                self.confirmation_due.notify_one();
+                Step::Wait(Some(CHECK_INTERVAL))
+            }
+            Some(next) => Step::Wait(Some(CHECK_INTERVAL.min(next - now))),
+            None => Step::Wait(Some(CHECK_INTERVAL)),
+        }
     }
 }
 

@@ -90,7 +90,7 @@ mod tests {
         deadlines.promote(table.view(), Duration::ZERO, Duration::ZERO);
         while deadlines.promote_step(16) {}
         let now = Duration::from_secs(1);
-        assert_eq!(deadlines.renew(id, now, &table.view()), Renewal::Checkpointed);
+        assert_eq!(deadlines.renew(id, now, now, &table.view()), Renewal::Checkpointed);
         for _ in 0..3 {
             let decision = Decision::Checkpoint(deadlines.to_checkpoint(now, 16));
             assert!(matches!(&decision, Decision::Checkpoint(leases) if *leases == [(id, 7, 0)]));
@@ -99,7 +99,7 @@ mod tests {
         deadlines.to_checkpoint(now, 16);
         table.checkpoint(id, 7, 0);
         deadlines.on_event(&Event::Checkpointed { id, granted: 7, remaining: 0 }, now);
-        let renewal = deadlines.renew(id, now, &table.view());
+        let renewal = deadlines.renew(id, now, now, &table.view());
         assert_eq!(renewal, Renewal::Renewed { ttl: 100 });
     }
 }

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kvorum_types::LeaseId;
+
 use super::Leases;
 use super::decisions::{Decision, Job};
 use super::lease_deadlines::{LeaseDeadlines, Slot};
@@ -39,6 +41,19 @@ impl LeaseDeadlines {
         }
         drop(state);
         self.notifier.notify();
+    }
+
+    /// Records expired leases whose revocation has to wait for disk space.
+    fn record_lack_of_space(&self, term: u64, leases: &[(LeaseId, u64)]) {
+        let mut state = self.state.lock();
+        if state.active_term == Some(term) {
+            // Checked under the lock, so that the event of a revocation cannot be missed.
+            let view = self.reader.leases();
+            let exists = |(id, granted): &&(LeaseId, u64)| {
+                view.get(*id).is_some_and(|lease| lease.granted == *granted)
+            };
+            state.awaiting_space.extend(leases.iter().filter(exists).map(|(id, _)| *id));
+        }
     }
 
     /// Returns leases that were not proposed to the worker.
@@ -87,6 +102,9 @@ impl<E: Environment> Leases<E> {
             let request = job.request.clone();
             outcome = self.proposals.propose_as_leader(job.term, kind, request).await.map(drop);
         }
+        if let (Err(ProposeError::NoSpace), Decision::Expire(leases)) = (&outcome, &job.decision) {
+            self.deadlines.record_lack_of_space(job.term, leases);
+        }
         if outcome.is_err() {
             E::sleep(RETRY_DELAY).await;
         }
@@ -108,6 +126,7 @@ impl<E: Environment> Leases<E> {
             share.map(|share| admitted.push(share)).is_some()
         });
         if !waiting.is_empty() {
+            self.deadlines.record_lack_of_space(job.term, &waiting);
             postponed.decisions.push((job.term, Decision::Expire(waiting)));
             if let Some(suppressed) = self.raft.may_warn("expiry waits") {
                 tracing::warn!(

@@ -1,39 +1,42 @@
 //! Holds the lease deadlines while this member leads.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvorum_lease::{Deadlines, Event, Renewal};
+use kvorum_lease::{Deadlines, Event, LeaseClock, Moment, Renewal};
 use kvorum_machine::MachineReader;
 use kvorum_types::LeaseId;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::decisions::Job;
-use super::pauses::Pauses;
 use crate::environment::{Clock, Notifier, Settings};
 
 /// Number of leases handled before the lock is released for others.
 const LEASES_PER_TURN: usize = 256;
 
-/// The state of this member as the leader.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) struct LeaderState {
-    pub(crate) term: u64,
-    /// True if a majority has confirmed this leader within an election timeout. Otherwise no lease is expired or
-    /// checkpointed.
-    pub(crate) is_confirmed: bool,
-    /// True while keep-alives fail although a majority confirms this leader.
-    pub(crate) are_reads_blocked: bool,
-}
-
 /// Result of a keep-alive.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Renewed {
-    /// The lease was renewed for this many seconds. 0: the lease does not exist.
+    /// The lease was renewed for this many seconds. 0: the lease does not exist, or has expired.
     Ttl(i64),
     /// The log holds a command about the lease that has to be applied first. The keep-alive must be retried.
     Later,
+}
+
+/// The two clocks that make a [`Moment`].
+pub(crate) struct Clocks {
+    /// The member's clock, which includes suspensions.
+    pub(crate) elapsed: Arc<Clock>,
+    /// The runtime's clock, which does not.
+    pub(crate) awake: Clock,
+}
+
+impl Clocks {
+    pub(super) fn now(&self) -> Moment {
+        Moment { elapsed: self.elapsed.now(), awake: self.awake.now() }
+    }
 }
 
 /// The deadlines of all leases while this member leads.
@@ -41,36 +44,53 @@ pub(crate) enum Renewed {
 /// - The deadlines belong to the leader of term `active_term`, which has applied all entries of earlier leaders.
 /// - A job holds the slot from its decision until it has ended.
 pub(crate) struct LeaseDeadlines {
-    pub(super) clock: Arc<Clock>,
+    pub(super) clocks: Clocks,
     pub(super) reader: MachineReader,
-    /// Extra time that every lease gets when the leader changes.
-    pub(super) extend: Duration,
+    /// The time that clients get to renew their leases after a change of leader, or after an outage.
+    pub(super) grace_period: Duration,
     pub(super) notifier: Notifier,
     pub(super) state: Mutex<State>,
     /// Notified when a job is ready to be proposed.
     pub(super) job_ready: Notify,
+    /// Notified when the lease clock must be confirmed: for the first lease, and when a deadline has passed.
+    pub(super) confirmation_due: Notify,
 }
 
 pub(super) struct State {
-    /// In [lease time](Pauses::lease_time).
+    /// The deadlines, as readings of `clock`.
     pub(super) deadlines: Deadlines,
-    pub(super) pauses: Pauses,
+    pub(super) clock: LeaseClock,
     /// The term in which this member keeps the deadlines. None while it does not.
     pub(super) active_term: Option<u64>,
-    /// The latest leadership state. None while this member does not lead.
-    pub(super) leads: Option<LeaderState>,
+    /// The term in which this member leads. None while it does not.
+    pub(super) leading_term: Option<u64>,
     /// Time at which the current leadership was first seen.
     pub(super) leads_since: Duration,
     /// Time at which the current promotion began.
     pub(super) promotes_since: Option<Duration>,
     /// True while a CORRUPT alarm is active. It forbids deleting keys, so no lease expires.
     pub(super) is_held: bool,
+    /// The expired leases that cannot be revoked, because the tombstones of their keys do not fit on the disks.
+    pub(super) awaiting_space: BTreeSet<LeaseId>,
     pub(super) slot: Slot,
     /// True if the next job is to be a checkpoint, false if it is to be an expiry. If there is none of that kind, the
     /// other kind is next.
     pub(super) is_checkpoints_turn: bool,
     /// True while the worker waits for the first lease.
     pub(super) sleeps: bool,
+}
+
+impl State {
+    /// True if this member keeps a deadline. Only then does the lease clock need confirmations.
+    pub(super) fn has_deadlines(&self) -> bool {
+        let counts = self.deadlines.stats();
+        self.active_term.is_some() && (counts.known_count > 0 || !counts.is_promoted)
+    }
+
+    /// The earliest time at which a lease must be expired or checkpointed.
+    pub(super) fn next_decision(&self) -> Option<Duration> {
+        [self.deadlines.next_due(), self.deadlines.next_checkpoint()].into_iter().flatten().min()
+    }
 }
 
 /// Holds one job at a time, so that decisions reach the log in their order.
@@ -82,37 +102,42 @@ pub(super) enum Slot {
 
 impl LeaseDeadlines {
     pub(crate) fn new(
-        clock: Arc<Clock>,
+        clocks: Clocks,
         reader: MachineReader,
         settings: &Settings,
         notifier: Notifier,
     ) -> LeaseDeadlines {
         let state = Mutex::new(State {
             deadlines: Deadlines::new(settings.lease_checkpoint_interval),
-            pauses: Pauses::default(),
+            clock: LeaseClock::default(),
             active_term: None,
-            leads: None,
+            leading_term: None,
             leads_since: Duration::ZERO,
             promotes_since: None,
             is_held: false,
+            awaiting_space: BTreeSet::new(),
             slot: Slot::Free,
             is_checkpoints_turn: true,
             sleeps: false,
         });
-        let extend = settings.election_timeout;
-        LeaseDeadlines { clock, reader, extend, notifier, state, job_ready: Notify::new() }
+        LeaseDeadlines {
+            clocks,
+            reader,
+            grace_period: settings.election_timeout,
+            notifier,
+            state,
+            job_ready: Notify::new(),
+            confirmation_due: Notify::new(),
+        }
     }
 
-    /// Sets whether this member leads.
-    pub(crate) fn set_leadership(&self, leads: Option<LeaderState>) {
+    /// Sets the term in which this member leads, and the time without a read barrier that counts as an outage.
+    pub(crate) fn set_leadership(&self, leading_term: Option<u64>, outage_limit: Duration) {
         let mut state = self.state.lock();
-        if state.leads != leads {
-            if leads.map(|leads| leads.term) != state.leads.map(|leads| leads.term) {
-                state.leads_since = self.clock.now();
-            }
-            state.leads = leads;
-            let is_blocked = leads.is_some_and(|leads| leads.are_reads_blocked);
-            state.pauses.set_paused(is_blocked, self.clock.now());
+        state.clock.set_outage_limit(outage_limit);
+        if state.leading_term != leading_term {
+            state.leading_term = leading_term;
+            state.leads_since = self.clocks.elapsed.now();
             drop(state);
             self.notifier.notify();
         }
@@ -129,9 +154,15 @@ impl LeaseDeadlines {
                 // contains these events. It may contain later ones too, which do no harm when they are handled again.
                 continue;
             }
-            let now = state.pauses.lease_time(self.clock.now());
+            let now = self.lease_time(&mut state);
+            if !state.has_deadlines() {
+                self.confirmation_due.notify_one();
+            }
             for event in events {
                 state.deadlines.on_event(event, now);
+                if let Event::Revoked { id, .. } = event {
+                    state.awaiting_space.remove(id);
+                }
             }
             wakes |= std::mem::take(&mut state.sleeps);
         }
@@ -140,9 +171,16 @@ impl LeaseDeadlines {
         }
     }
 
-    /// Renews leases as the leader of `term`. The caller must have passed a read barrier that began after the requests
-    /// had arrived. None if this member does not keep the deadlines in that term.
-    pub(crate) fn renew(&self, term: u64, ids: &[LeaseId]) -> Option<Vec<Renewed>> {
+    /// Renews leases as the leader of `term`. The first of the keep-alives has `arrived` at this time of the member's clock,
+    /// and the caller must have passed a read barrier that began after the last. None if this member does not keep the
+    /// deadlines in that term.
+    pub(crate) fn renew(
+        &self,
+        term: u64,
+        arrived: Duration,
+        ids: &[LeaseId],
+    ) -> Option<Vec<Renewed>> {
+        self.record_barrier(term)?;
         let mut renewed = Vec::with_capacity(ids.len());
         let mut to_clear = false;
         for ids in ids.chunks(LEASES_PER_TURN) {
@@ -152,9 +190,10 @@ impl LeaseDeadlines {
                 return None;
             }
             let view = self.reader.leases();
-            let now = state.pauses.lease_time(self.clock.now());
+            let now = self.lease_time(&mut state);
+            let arrived = state.clock.reading_at(arrived);
             for id in ids {
-                let renewal = state.deadlines.renew(*id, now, &view);
+                let renewal = state.deadlines.renew(*id, arrived, now, &view);
                 debug_assert_ne!(
                     renewal,
                     Renewal::Demoted,
@@ -164,6 +203,8 @@ impl LeaseDeadlines {
                 renewed.push(match renewal {
                     Renewal::Renewed { ttl } => Renewed::Ttl(ttl),
                     Renewal::Unknown => Renewed::Ttl(0),
+                    // That wait may last for hours, and would hold up the answers behind this one on the client's stream.
+                    Renewal::Ending if state.awaiting_space.contains(id) => Renewed::Ttl(0),
                     Renewal::Checkpointed | Renewal::Ending => Renewed::Later,
                     Renewal::Demoted => return None,
                 });
@@ -176,6 +217,45 @@ impl LeaseDeadlines {
         Some(renewed)
     }
 
+    /// Tells the lease clock of a successful read barrier. None if this member does not keep the deadlines in `term`.
+    fn record_barrier(&self, term: u64) -> Option<()> {
+        let mut state = self.state.lock();
+        state.active_term.filter(|active| *active == term)?;
+        let paused_at = state.clock.confirmed();
+        if state.clock.record_barrier(self.clocks.now()) && state.has_deadlines() {
+            state.deadlines.grant_grace(paused_at + self.grace_period);
+            drop(state);
+            tracing::info!("keep-alives succeed again: the TTLs of leases were paused meanwhile");
+        }
+        Some(())
+    }
+
+    /// True while the lease clock has to be confirmed regularly.
+    pub(super) fn needs_confirmations(&self) -> bool {
+        self.state.lock().has_deadlines()
+    }
+
+    /// Records that this leader has answered all keep-alives that arrived before `moment`, so leases may expire up to it.
+    pub(super) fn confirm(&self, moment: Moment) {
+        let mut state = self.state.lock();
+        state.clock.confirm(moment);
+        let is_due = state.next_decision().is_some_and(|next| next <= state.clock.confirmed());
+        drop(state);
+        if is_due {
+            self.notifier.notify();
+        }
+    }
+
+    /// The present reading of the lease clock.
+    pub(super) fn lease_time(&self, state: &mut State) -> Duration {
+        let now = self.clocks.now();
+        if !state.has_deadlines() {
+            // Nobody confirms the clock while there are no leases, which is no outage.
+            state.clock.restart(now);
+        }
+        state.clock.now(now)
+    }
+
     /// The remaining time of leases; None for a lease that does not exist. Returns None if this member does not keep the
     /// deadlines in `term`, or without a term, in any.
     pub(crate) fn remaining(
@@ -185,11 +265,17 @@ impl LeaseDeadlines {
     ) -> Option<Vec<Option<Duration>>> {
         let mut found = Vec::with_capacity(ids.len());
         for ids in ids.chunks(LEASES_PER_TURN) {
-            let state = self.state.lock();
+            let mut state = self.state.lock();
             state.active_term.filter(|active| term.is_none_or(|term| term == *active))?;
-            let now = state.pauses.lease_time(self.clock.now());
+            let now = self.lease_time(&mut state);
             found.extend(ids.iter().map(|id| state.deadlines.remaining(*id, now)));
         }
         Some(found)
+    }
+
+    /// The number of expired leases that wait for disk space, and the ids of the first `max` of them.
+    pub(crate) fn awaiting_space(&self, max: usize) -> (usize, Vec<LeaseId>) {
+        let state = self.state.lock();
+        (state.awaiting_space.len(), state.awaiting_space.iter().copied().take(max).collect())
     }
 }

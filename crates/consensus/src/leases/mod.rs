@@ -26,19 +26,25 @@
 //!   term. It is never forwarded and never sent again, so a leader that was suspended expires no lease either.
 //! - A lease that is being expired is not renewed. Its keep-alives wait until that has succeeded or failed.
 //! - While the alarm CORRUPT stands, no lease expires. After it every lease starts with the whole TTL.
-//! - Once reads are found blocked, the time of leases [pauses]. New TTLs instead would keep an abandoned lease
-//!   for ever if that happens often.
+//!
+//! # Why a lease survives an outage
+//!
+//! A TTL runs only while a keep-alive could succeed ([`kvorum_lease::LeaseClock`]). To find out whether one could, the leader
+//! tries: while there are leases, the task that answers keep-alives also runs without any, four times in an election timeout
+//! and whenever a deadline has passed. Each batch that it has answered confirms the lease clock up to the start of that batch.
+//!
+//! So the cause of an outage does not matter. A lost quorum, a blocked read, a stalled applier and a frozen process all keep
+//! the batch from being answered. And a keep-alive that arrives before the deadline is answered before the lease can expire.
 //!
 //! # Why a lease does not expire much too late
 //!
 //! The worker reads the clock at least every [`deadline_worker::CHECK_INTERVAL`]. The clock includes the time for which
-//! the machine was suspended.
+//! the machine was suspended. An outage only pauses a TTL, and adds one grace period at most.
 
 mod deadline_worker;
 mod decisions;
 mod jobs;
 mod lease_deadlines;
-mod pauses;
 mod request_task;
 mod requests;
 mod time_to_live;
@@ -51,7 +57,7 @@ use crate::reads::Reads;
 use crate::storage::Budget;
 use crate::writes::Proposals;
 
-pub(crate) use self::lease_deadlines::{LeaderState, LeaseDeadlines};
+pub(crate) use self::lease_deadlines::{Clocks, LeaseDeadlines};
 pub(crate) use self::requests::LeaseRequests;
 pub use self::time_to_live::TimeToLive;
 

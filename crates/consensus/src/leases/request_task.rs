@@ -1,18 +1,28 @@
 //! Answers keep-alives and lease queries, which only the leader can do. All pending requests are handled together: on
 //! the leader after one read barrier, on a follower with one request to the leader.
+//!
+//! Each batch that the leader answers also confirms its lease clock. If no client asks, the leader answers an empty batch.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kvorum_lease::Moment;
 use kvorum_proto::peer::message::Body;
 use kvorum_proto::peer::{LeaseReply, LeaseRequest};
 use kvorum_types::LeaseId;
+use openraft::async_runtime::Select2;
+use tokio::sync::Semaphore;
 
 use super::Leases;
 use super::lease_deadlines::Renewed;
 use super::requests::{Batch, Remaining};
 use crate::environment::{Environment, LeaseError};
+use crate::peers::ROUNDS_MAX;
 use crate::peers::messages::codec;
+
+/// The number of times in an election timeout that a leader with leases confirms its lease clock.
+const CONFIRMATIONS_PER_ELECTION: u32 = 4;
 
 /// Pause after a batch that got no answer.
 const RETRY_DELAY: Duration = Duration::from_millis(10);
@@ -41,7 +51,7 @@ impl<E: Environment> Leases<E> {
             return None;
         }
         let leader = self.raft.voted_leader()?;
-        match self.deadlines.renew(leader.term, &[id])?.first()? {
+        match self.deadlines.renew(leader.term, self.raft.now(), &[id])?.first()? {
             Renewed::Ttl(ttl) => Some(*ttl),
             Renewed::Later => None,
         }
@@ -49,35 +59,77 @@ impl<E: Environment> Leases<E> {
 
     /// Handles pending requests until the member stops.
     pub(crate) async fn run_requests(self: Arc<Self>) {
+        let in_flight = Arc::new(Semaphore::new(ROUNDS_MAX));
         loop {
-            self.requests.wait_for_work().await;
-            loop {
+            let mut is_confirmation_due = self.wait_for_work().await;
+            // The semaphore is never closed.
+            while let Ok(permit) = in_flight.clone().acquire_owned().await {
+                let taken_at = self.deadlines.clocks.now();
                 let batch = self.requests.take();
-                if batch.is_empty() {
+                let leads = self.raft.leading_term().is_some();
+                if batch.is_empty() && !(leads && is_confirmation_due) {
                     break;
                 }
-                match self.answer_batch(&batch).await {
-                    Some(answers) => self.send_answers(batch, answers),
-                    None => {
-                        let error = self.raft.leadership.lease_error();
-                        self.requests.retry_first(batch, self.raft.request_timeout(), error);
-                        E::sleep(RETRY_DELAY).await;
-                    }
+                if leads {
+                    // One batch at a time, because each confirms that all earlier keep-alives are answered.
+                    let answers = self.answer_own_batch(&batch, taken_at).await;
+                    is_confirmation_due = answers.is_none() && self.deadlines.needs_confirmations();
+                    self.finish(batch, answers).await;
+                } else {
+                    // Round trips overlap, so a keep-alive need not wait for the answer to an earlier one.
+                    let this = self.clone();
+                    self.raft.spawn(async move {
+                        let answers = this.forward_batch(&batch).await;
+                        this.finish(batch, answers).await;
+                        drop(permit);
+                    });
                 }
             }
         }
     }
 
-    async fn answer_batch(&self, batch: &Batch) -> Option<LeaseReply> {
-        let request = LeaseRequest {
-            renew: batch.renew.iter().map(|request| request.id.0).collect(),
-            look_up: batch.look_up.iter().map(|request| request.id.0).collect(),
-        };
-        let leader = self.raft.voted_leader()?;
-        if self.raft.is_me(leader.id) {
-            return self.answer_as_leader(&request).await;
+    /// Returns the answers to the clients, or queues the batch again if it got none.
+    async fn finish(self: &Arc<Self>, batch: Batch, answers: Option<LeaseReply>) {
+        match answers {
+            Some(answers) => self.send_answers(batch, answers),
+            None => {
+                E::sleep(RETRY_DELAY).await;
+                let error = self.raft.leadership.lease_error();
+                self.requests.retry_first(batch, self.raft.request_timeout(), error);
+            }
         }
-        let body = self.raft.ask_leader(leader, Body::LeaseRequest(request)).await?;
+    }
+
+    /// Waits for a request, or until the lease clock must be confirmed. True in the second case.
+    async fn wait_for_work(&self) -> bool {
+        let is_needed = self.deadlines.needs_confirmations();
+        let wanted = self.deadlines.confirmation_due.notified();
+        let confirmation_due = async {
+            match is_needed {
+                true => {
+                    let interval = self.raft.election_timeout() / CONFIRMATIONS_PER_ELECTION;
+                    drop(E::timeout(interval, wanted).await);
+                }
+                false => wanted.await,
+            }
+        };
+        let woken = E::select2(pin!(self.requests.wait_for_work()), pin!(confirmation_due)).await;
+        matches!(woken, Select2::Second(()))
+    }
+
+    /// Answers the clients of this leader, and confirms its lease clock. The batch was taken at `taken_at`, and may be empty.
+    async fn answer_own_batch(&self, batch: &Batch, taken_at: Moment) -> Option<LeaseReply> {
+        let arrived = batch.first_arrival().unwrap_or(taken_at.elapsed);
+        let reply = self.answer_as_leader(&batch.to_request(), arrived).await?;
+        let elapsed = batch.cut_at().unwrap_or(taken_at.elapsed);
+        self.deadlines.confirm(Moment { elapsed, ..taken_at });
+        Some(reply)
+    }
+
+    /// Asks the leader for the answers to a batch.
+    async fn forward_batch(&self, batch: &Batch) -> Option<LeaseReply> {
+        let leader = self.raft.voted_leader().filter(|leader| !self.raft.is_me(leader.id))?;
+        let body = self.raft.ask_leader(leader, Body::LeaseRequest(batch.to_request())).await?;
         let Body::LeaseReply(reply) = body else { return None };
         // Answers are matched to requests by position, so a reply of another length is unusable.
         let is_whole = reply.renewed.len() == batch.renew.len()
@@ -86,10 +138,14 @@ impl<E: Environment> Leases<E> {
     }
 
     /// Answers as the leader. None unless a majority confirms it: a deposed leader must not promise a TTL.
-    async fn answer_as_leader(&self, request: &LeaseRequest) -> Option<LeaseReply> {
+    async fn answer_as_leader(
+        &self,
+        request: &LeaseRequest,
+        arrived: Duration,
+    ) -> Option<LeaseReply> {
         let leader = self.raft.voted_leader().filter(|leader| self.raft.is_me(leader.id))?;
         if !self.raft.sole_member.decides_alone() {
-            let barrier = E::timeout(self.raft.election_timeout(), self.reads.barrier()).await;
+            let barrier = E::timeout(self.raft.barrier_time_max(), self.reads.barrier()).await;
             barrier.ok()?.ok()?;
         }
         // The read barrier may have been confirmed by another leader.
@@ -97,7 +153,7 @@ impl<E: Environment> Leases<E> {
             return None;
         }
         let ids = |ids: &[i64]| ids.iter().copied().map(LeaseId).collect::<Vec<_>>();
-        let renewed = self.deadlines.renew(leader.term, &ids(&request.renew))?;
+        let renewed = self.deadlines.renew(leader.term, arrived, &ids(&request.renew))?;
         let remaining = self.deadlines.remaining(Some(leader.term), &ids(&request.look_up))?;
         Some(LeaseReply {
             confirmed: true,
@@ -109,7 +165,7 @@ impl<E: Environment> Leases<E> {
 
     /// Answers a follower's request about leases.
     pub(crate) async fn answer_follower(&self, request: &LeaseRequest) -> LeaseReply {
-        let Some(reply) = self.answer_as_leader(request).await else {
+        let Some(reply) = self.answer_as_leader(request, self.raft.now()).await else {
             return LeaseReply::default();
         };
         // The follower applies up to here before it reads the lease. Read last, it covers all that the answers refer to.

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kvorum_proto::peer::LeaseRequest;
 use kvorum_types::{LeaseId, Position};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
@@ -77,6 +78,23 @@ impl<A> PendingRequest<A> {
 impl Batch {
     pub(super) fn is_empty(&self) -> bool {
         self.renew.is_empty() && self.look_up.is_empty()
+    }
+
+    pub(super) fn to_request(&self) -> LeaseRequest {
+        LeaseRequest {
+            renew: self.renew.iter().map(|request| request.id.0).collect(),
+            look_up: self.look_up.iter().map(|request| request.id.0).collect(),
+        }
+    }
+
+    /// The arrival of the oldest keep-alive.
+    pub(super) fn first_arrival(&self) -> Option<Duration> {
+        self.renew.iter().map(|request| request.since).min()
+    }
+
+    /// The arrival of the last keep-alive, if the batch is full and later ones may be left in the queue.
+    pub(super) fn cut_at(&self) -> Option<Duration> {
+        self.renew.get(BATCH_MAX - 1).map(|request| request.since)
     }
 
     fn fail(self, error: LeaseError) {

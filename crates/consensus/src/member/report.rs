@@ -15,7 +15,8 @@ use kvorum_machine::{self as machine, Alarm, AlarmKind};
 use kvorum_mvcc::{Read, View};
 use kvorum_policy::membership::tls_switch::TlsMode;
 use kvorum_proto::peer::{
-    self, ClusterView, MemberView, PrefixLimit, PrefixQuota, Progress, RaftState, Report, VoterSet,
+    self, ClusterView, ExpiredLeases, MemberView, PrefixLimit, PrefixQuota, Progress, RaftState,
+    Report, VoterSet,
 };
 use kvorum_types::{KeyRange, MemberId, UsageCounter};
 
@@ -27,6 +28,9 @@ use crate::environment::Environment;
 pub const PROGRESS_CHECK_TIME_MAX: Duration = Duration::from_secs(2);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The most leases that a report names.
+const NAMED_LEASES_MAX: usize = 5;
 
 /// The first cluster version whose members send reports.
 const REPORT_VERSION: u32 = 2;
@@ -51,6 +55,7 @@ impl<E: Environment> Member<E> {
             scale_error: self.inner.pilot.scale_error(),
             lacks_tls: self.inner.raft.peers.dialer.tls_mode() == TlsMode::Off,
             witness: self.witness(),
+            leases_awaiting_space: self.leases_awaiting_space(),
             tls_wait: self.tls_wait(),
             is_leader: self.status().is_leader,
             committed_index: indexes.committed,
@@ -141,6 +146,12 @@ impl<E: Environment> Member<E> {
             heartbeat_millis: heartbeat_millis.try_into().unwrap_or(u64::MAX),
             ..ClusterView::default()
         }
+    }
+
+    fn leases_awaiting_space(&self) -> Option<ExpiredLeases> {
+        let (count, ids) = self.inner.leases.deadlines.awaiting_space(NAMED_LEASES_MAX);
+        let ids = ids.into_iter().map(|id| id.0).collect();
+        (count > 0).then_some(ExpiredLeases { count: count as u64, ids })
     }
 
     /// The peers that answer now. The regular probes take an election timeout to notice one that has just failed.

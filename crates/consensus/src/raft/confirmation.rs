@@ -199,10 +199,9 @@ impl<E: Environment> RaftMember<E> {
         let covering = Box::pin(self.cover_reports(start.committed?, &mut reports, answers));
         let time_left = deadline.saturating_sub(self.now()).max(self.heartbeat_interval());
         let Ok(read) = E::timeout(time_left, covering).await else {
-            self.record_blocked_reads(&reports);
+            self.warn_of_blocked_reads(&reports);
             return None;
         };
-        self.sync_reports.record_unblocked();
         read
     }
 

@@ -23,13 +23,12 @@
 //! follower that got the report says in the round that it has not synced as much ([`super::confirmation`]). A report is
 //! recorded before it is sent.
 //!
-//! If that follower is lost, reads and keep-alives wait until the other one has synced the reported entry. Three rules limit
+//! If that follower is lost, reads and keep-alives wait until the other one has synced the reported entry. Two rules limit
 //! the harm. A leader reports only while all voters keep up. When one does not, the leader withdraws the reports
-//! that are not committed. And the time of leases stops when a round has waited in vain.
+//! that are not committed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use kvorum_types::{MemberId, Position};
@@ -46,8 +45,6 @@ pub(crate) struct SyncReports {
     recipients: Mutex<BTreeSet<MemberId>>,
     /// The newest report to each follower, also to one that is no recipient or no member any more.
     sent: Mutex<BTreeMap<MemberId, Report>>,
-    /// True if the last round has waited in vain for a reported entry.
-    is_blocked: AtomicBool,
 }
 
 /// The newest report to one follower.
@@ -60,12 +57,7 @@ pub(super) struct Report {
 
 impl SyncReports {
     pub(crate) fn new(log_events: Arc<LogEvents>) -> SyncReports {
-        SyncReports {
-            log_events,
-            recipients: Mutex::default(),
-            sent: Mutex::default(),
-            is_blocked: AtomicBool::new(false),
-        }
+        SyncReports { log_events, recipients: Mutex::default(), sent: Mutex::default() }
     }
 
     pub(super) fn set_recipients(&self, recipients: BTreeSet<MemberId>) {
@@ -116,10 +108,6 @@ impl SyncReports {
             newest.synced.index = newest.synced.index.min(synced_index);
         }
     }
-
-    pub(super) fn record_unblocked(&self) {
-        self.is_blocked.store(false, Ordering::Relaxed);
-    }
 }
 
 impl<E: Environment> RaftMember<E> {
@@ -140,9 +128,8 @@ impl<E: Environment> RaftMember<E> {
         self.election_timeout() / 2
     }
 
-    /// Records a round that has waited in vain for the commit of these reports.
-    pub(super) fn record_blocked_reads(&self, reports: &BTreeMap<MemberId, Position>) {
-        self.sync_reports.is_blocked.store(true, Ordering::Relaxed);
+    /// Logs a round that has waited in vain for the commit of these reports.
+    pub(super) fn warn_of_blocked_reads(&self, reports: &BTreeMap<MemberId, Position>) {
         if let Some((follower, entry)) = reports.iter().max_by_key(|(_, entry)| **entry)
             && let Some(suppressed) = self.may_warn("reads blocked")
         {
@@ -154,15 +141,6 @@ impl<E: Environment> RaftMember<E> {
                  and links"
             );
         }
-    }
-
-    /// True while this leader's rounds wait in vain for a reported entry, so that no lease can be renewed.
-    pub(crate) fn are_reads_blocked(&self) -> bool {
-        // No round may follow to say so, if this member is now alone or a follower.
-        if self.uncommitted_report().is_none() {
-            self.sync_reports.record_unblocked();
-        }
-        self.sync_reports.is_blocked.load(Ordering::Relaxed)
     }
 
     /// The newest entry that this leader has reported and not committed.

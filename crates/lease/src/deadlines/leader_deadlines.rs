@@ -23,7 +23,6 @@ const _: () = assert!(TTL_MAX.unsigned_abs() < NEVER / SECOND, "every TTL fits i
 /// - `queue` contains the deadline of every known lease that is not `Ending`.
 /// - `checkpoints` contains the `checkpoint_at` of every lease that has one. A lease that is `Ending` has none.
 /// - A lease's `checkpoint_at` is before its deadline, and its deadline before [`NEVER`].
-/// - `latest` never decreases.
 #[derive(Debug)]
 pub(super) struct LeaderDeadlines {
     checkpoint_interval: Duration,
@@ -34,7 +33,9 @@ pub(super) struct LeaderDeadlines {
     /// Every `ClearWanted` lease, in the order they entered that phase. It may also contain leases that have left it.
     to_clear: VecDeque<LeaseId>,
     ending_count: usize,
-    latest: Nanos,
+    /// The end of the grace period after the last outage. It is applied to a lease when its deadline is reached, so that an
+    /// outage costs no scan of all leases.
+    grace_until: Nanos,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -45,6 +46,15 @@ struct TrackedLease {
     /// The time of the next checkpoint, or [`NEVER`].
     checkpoint_at: Nanos,
     phase: Phase,
+    /// False once the lease has used its grace period, until it is renewed.
+    has_grace: bool,
+}
+
+impl TrackedLease {
+    /// True once [`LeaderDeadlines::due`] has returned the lease. Its revocation may be in the log, so it is never renewed.
+    fn is_expired(&self) -> bool {
+        matches!(self.phase, Phase::Ending | Phase::Overdue)
+    }
 }
 
 /// The phase of a lease. The crate's documentation draws the transitions.
@@ -59,6 +69,8 @@ enum Phase {
     Clearing,
     /// The lease is being revoked.
     Ending,
+    /// A revocation has failed or has an unknown outcome, and must be repeated.
+    Overdue,
 }
 
 impl LeaderDeadlines {
@@ -68,16 +80,15 @@ impl LeaderDeadlines {
         now: Duration,
         extend: Duration,
     ) -> LeaderDeadlines {
-        let began = moment(now);
         LeaderDeadlines {
             checkpoint_interval,
-            promotion: Promotion::new(view, began, extend),
+            promotion: Promotion::new(view, moment(now), extend),
             known: BTreeMap::new(),
             queue: BTreeSet::new(),
             checkpoints: BTreeSet::new(),
             to_clear: VecDeque::new(),
             ending_count: 0,
-            latest: began,
+            grace_until: 0,
         }
     }
 
@@ -95,7 +106,7 @@ impl LeaderDeadlines {
     }
 
     pub(super) fn on_event(&mut self, event: &Event, now: Duration) {
-        let now = self.advance(now);
+        let now = moment(now);
         match *event {
             Event::Granted { id, ttl, granted } => {
                 if self.known.get(&id).is_none_or(|known| known.granted < granted) {
@@ -128,54 +139,65 @@ impl LeaderDeadlines {
         };
     }
 
-    pub(super) fn renew(&mut self, id: LeaseId, now: Duration, view: &LeaseView) -> Renewal {
-        let now = self.advance(now);
+    pub(super) fn renew(
+        &mut self,
+        id: LeaseId,
+        arrived: Duration,
+        now: Duration,
+        view: &LeaseView,
+    ) -> Renewal {
+        let now = moment(now);
         let Some(lease) = view.get(id) else { return Renewal::Unknown };
         let mut known = match self.known.get(&id) {
             Some(known) if known.granted == lease.granted => *known,
             Some(known) if known.granted > lease.granted => return Renewal::Unknown,
             _ => self.begin_unscanned(id, &lease, now),
         };
-        if known.phase == Phase::Ending || known.deadline <= now {
+        if known.is_expired() || self.deadline_with_grace(&known) <= moment(arrived) {
             return Renewal::Ending;
         }
         debug_assert!(
             known.phase != Phase::ClearWanted || !self.to_clear.is_empty(),
             "lease {id} waits for a clearing that is not queued: {known:?}"
         );
+        // Also if the answer has to wait for the log: the client is alive, and a longer TTL is always safe.
+        known.deadline = after(now, seconds(lease.ttl));
+        known.checkpoint_at = self.checkpoint_after(now, known.deadline);
+        known.has_grace = true;
+        if known.phase == Phase::Checkpointed {
+            known.phase = Phase::ClearWanted;
+            self.to_clear.push_back(id);
+        }
+        self.place(id, known);
         match known.phase {
-            Phase::Running => {
-                known.deadline = after(now, seconds(lease.ttl));
-                known.checkpoint_at = self.checkpoint_after(now, known.deadline);
-                self.place(id, known);
-                Renewal::Renewed { ttl: lease.ttl }
-            }
-            Phase::Checkpointed => {
-                known.phase = Phase::ClearWanted;
-                self.place(id, known);
-                self.to_clear.push_back(id);
-                Renewal::Checkpointed
-            }
-            Phase::ClearWanted | Phase::Clearing | Phase::Ending => Renewal::Checkpointed,
+            Phase::Running => Renewal::Renewed { ttl: lease.ttl },
+            _ => Renewal::Checkpointed,
         }
     }
 
+    pub(super) fn grant_grace(&mut self, until: Duration) {
+        self.grace_until = moment(until);
+    }
+
     pub(super) fn due(&mut self, now: Duration, max: usize) -> Vec<(LeaseId, u64)> {
-        let now = self.advance(now);
+        let now = moment(now);
         let mut due = Vec::new();
-        while due.len() < max
-            && let Some((deadline, id)) = self.queue.first().copied()
-            && deadline <= now
-            && let Some(mut known) = self.known.get(&id).copied()
-        {
+        for _ in 0..max {
+            let first = self.queue.first().filter(|(deadline, _)| *deadline <= now);
+            let Some(&(deadline, id)) = first else { break };
+            let mut known = self.known[&id];
             debug_assert!(
                 known.deadline == deadline && known.phase != Phase::Ending,
                 "lease {id} is queued for {deadline}: {known:?}"
             );
-            known.phase = Phase::Ending;
-            known.checkpoint_at = NEVER;
+            known.deadline = self.deadline_with_grace(&known);
+            known.has_grace = false;
+            if known.deadline <= now {
+                known.phase = Phase::Ending;
+                known.checkpoint_at = NEVER;
+                due.push((id, known.granted));
+            }
             self.place(id, known);
-            due.push((id, known.granted));
         }
         due
     }
@@ -186,8 +208,7 @@ impl LeaderDeadlines {
             let is_it =
                 |known: &TrackedLease| known.granted == *granted && known.phase == Phase::Ending;
             if let Some(known) = known.filter(is_it) {
-                // The deadline has passed, so the phase before `Ending` no longer matters.
-                self.place(*id, TrackedLease { phase: Phase::Running, ..known });
+                self.place(*id, TrackedLease { phase: Phase::Overdue, ..known });
             }
         }
     }
@@ -197,7 +218,7 @@ impl LeaderDeadlines {
         now: Duration,
         max: usize,
     ) -> Vec<(LeaseId, u64, i64)> {
-        let now = self.advance(now);
+        let now = moment(now);
         let mut decided = Vec::new();
         while decided.len() < max
             && let Some(id) = self.to_clear.pop_front()
@@ -245,10 +266,10 @@ impl LeaderDeadlines {
     }
 
     pub(super) fn remaining(&self, id: LeaseId, now: Duration) -> Option<Duration> {
-        let now = moment(now).max(self.latest);
+        let now = moment(now);
         let left = match self.known.get(&id) {
-            Some(known) if known.phase == Phase::Ending => 0,
-            Some(known) => known.deadline.saturating_sub(now),
+            Some(known) if known.is_expired() => 0,
+            Some(known) => self.deadline_with_grace(known).saturating_sub(now),
             None => {
                 let (deadline, _) = self.promoted_deadline(&self.promotion.ahead(id)?);
                 deadline.saturating_sub(now)
@@ -277,9 +298,8 @@ impl LeaderDeadlines {
         }
     }
 
-    fn advance(&mut self, now: Duration) -> Nanos {
-        self.latest = self.latest.max(moment(now));
-        self.latest
+    fn deadline_with_grace(&self, known: &TrackedLease) -> Nanos {
+        if known.has_grace { known.deadline.max(self.grace_until) } else { known.deadline }
     }
 
     /// Adds a lease that is in a view, but was neither scanned nor reported by an event yet.
@@ -306,6 +326,7 @@ impl LeaderDeadlines {
             deadline,
             checkpoint_at: self.checkpoint_after(from, unextended),
             phase: if lease.remaining == 0 { Phase::Running } else { Phase::Checkpointed },
+            has_grace: true,
         };
         self.place(id, known);
         known

@@ -17,7 +17,8 @@ type Nanos = u64;
 /// The deadlines of all leases, measured by the clock of the leader.
 ///
 /// - Between [`Deadlines::demote`] and [`Deadlines::promote`] there are no deadlines, and no lease is due.
-/// - `now` may stand still or jump ahead. A value lower than an earlier one is replaced by the highest seen so far.
+/// - All times are readings of a [`LeaseClock`](crate::LeaseClock). [`Deadlines::due`] and [`Deadlines::to_checkpoint`] take
+///   the confirmed reading, and the other methods the present one.
 /// - A view passed in must be at least as new as the last event.
 #[derive(Debug)]
 pub struct Deadlines {
@@ -102,16 +103,33 @@ impl Deadlines {
         }
     }
 
-    /// Gives a lease its whole TTL again, starting at `now`, which must not be before the request arrived.
-    pub fn renew(&mut self, id: LeaseId, now: Duration, view: &LeaseView) -> Renewal {
+    /// Gives a lease its whole TTL again, starting at `now`, if the keep-alive has `arrived` before the deadline.
+    pub fn renew(
+        &mut self,
+        id: LeaseId,
+        arrived: Duration,
+        now: Duration,
+        view: &LeaseView,
+    ) -> Renewal {
         match &mut self.leader_deadlines {
-            Some(leader_deadlines) => leader_deadlines.renew(id, now, view),
+            Some(leader_deadlines) => leader_deadlines.renew(id, arrived, now, view),
             None => Renewal::Demoted,
         }
     }
 
-    /// Returns up to `max` leases whose deadline has passed, earliest first, with the index of their grant. The caller
-    /// must revoke them. They are not returned again.
+    /// Moves all earlier deadlines to `until`, except those of leases that were due before, or that have had a grace period
+    /// since their last renewal.
+    pub fn grant_grace(&mut self, until: Duration) {
+        if let Some(leader_deadlines) = &mut self.leader_deadlines {
+            leader_deadlines.grant_grace(until);
+        }
+    }
+
+    /// Returns leases whose deadline has passed, earliest first, with the index of their grant. The caller must revoke
+    /// them. They are not returned again.
+    ///
+    /// At most `max` leases are visited, and those in their grace period are not returned. So more may be due even if the
+    /// result is empty: [`Deadlines::next_due`] tells.
     pub fn due(&mut self, now: Duration, max: usize) -> Vec<(LeaseId, u64)> {
         self.leader_deadlines
             .as_mut()

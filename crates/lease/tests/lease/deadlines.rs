@@ -54,7 +54,7 @@ impl Leader {
 
     fn renew(&mut self, id: i64, now: u64) -> Renewal {
         let view = self.table.view();
-        self.deadlines.renew(LeaseId(id), at(now), &view)
+        self.deadlines.renew(LeaseId(id), at(now), at(now), &view)
     }
 
     fn due(&mut self, now: u64) -> Vec<i64> {
@@ -208,13 +208,49 @@ fn an_event_that_the_view_of_a_promotion_already_held_changes_nothing() {
 }
 
 #[test]
-fn time_may_jump_ahead_and_never_goes_back() {
+fn a_keep_alive_counts_from_its_answer_if_it_arrived_before_the_deadline() {
+    let mut leader = Leader::new();
+    leader.grant(5, 10, 0);
+    assert_eq!(leader.deadlines.renew(LeaseId(5), at(9), at(11), &leader.table.view()), RENEWED);
+    assert_eq!(leader.due(20), []);
+    assert_eq!(leader.due(21), [5]);
+}
+
+#[test]
+fn a_lease_whose_revoke_may_be_in_the_log_gets_no_renewal_and_no_grace() {
+    let mut leader = Leader::new();
+    let granted = leader.grant(5, 10, 0);
+    assert_eq!(leader.due(10), [5]);
+    leader.deadlines.revoke_failed(&[(LeaseId(5), granted)]);
+    leader.deadlines.grant_grace(at(12));
+    assert_eq!(leader.renew(5, 9), Renewal::Ending);
+    assert_eq!(leader.due(10), [5]);
+}
+
+#[test]
+fn a_lease_gets_one_grace_period_for_each_renewal() {
+    let mut leader = Leader::new();
+    for (id, ttl) in [(1, 10), (2, 10), (3, 30)] {
+        leader.grant(id, ttl, 0);
+    }
+    leader.deadlines.grant_grace(at(12));
+    assert_eq!(leader.deadlines.remaining(LeaseId(1), at(9)), Some(at(3)));
+    assert_eq!(leader.due(11), []);
+    assert_eq!(leader.renew(2, 11), RENEWED);
+    leader.deadlines.grant_grace(at(23));
+    assert_eq!(leader.due(22), [1], "only the renewed lease has a second grace period");
+    assert_eq!(leader.due(23), [2]);
+    assert_eq!(leader.due(29), []);
+    assert_eq!(leader.due(30), [3], "a later deadline does not move");
+}
+
+#[test]
+fn time_may_jump_far_ahead() {
     let mut leader = Leader::new();
     leader.grant(5, 10, 1_000_000);
-    assert_eq!(leader.renew(5, 3), RENEWED);
     assert_eq!(leader.due(1_000_009), []);
     assert_eq!(leader.due(5_000_000_000), [5]);
-    leader.grant(6, kvorum_lease::TTL_MAX, 0);
+    leader.grant(6, kvorum_lease::TTL_MAX, 5_000_000_000);
     assert_eq!(leader.due(13_999_999_999), []);
     assert_eq!(leader.due(14_000_000_000), [6]);
     assert_eq!(leader.deadlines.due(Duration::MAX, 9), []);
@@ -285,6 +321,16 @@ fn a_renewal_waits_until_the_checkpoint_is_cleared() {
     assert_eq!(leader.renew(1, 700), Renewal::Renewed { ttl: 1000 });
     leader.succeed(800);
     assert_eq!(leader.deadlines.next_due(), Some(at(1801)));
+}
+
+#[test]
+fn a_lease_does_not_expire_while_its_keep_alives_wait_for_the_log() {
+    let mut leader = Leader::new();
+    leader.grant(1, 1000, 0);
+    assert_eq!(leader.deadlines.to_checkpoint(at(300), 9).len(), 1);
+    assert_eq!(leader.renew(1, 999), Renewal::Checkpointed);
+    assert_eq!(leader.due(1998), []);
+    assert_eq!(leader.due(1999), [1]);
 }
 
 #[test]

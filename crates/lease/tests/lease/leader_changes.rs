@@ -166,7 +166,7 @@ impl Driver {
 
     fn renew(&mut self) {
         let (id, view) = (self.id(), self.table.view());
-        let renewal = self.deadlines.renew(id, self.now, &view);
+        let renewal = self.deadlines.renew(id, self.now, self.now, &view);
         let lease = view.get(id);
         match (renewal, lease) {
             (Renewal::Renewed { ttl }, Some(lease)) => {
@@ -180,7 +180,13 @@ impl Driver {
                 self.ending.retain(|(ending, _)| *ending != id);
                 self.promise((id, lease.granted), until);
             }
-            (Renewal::Unknown, None) | (Renewal::Checkpointed, Some(_)) => {}
+            (Renewal::Checkpointed, Some(lease)) => {
+                // The deadline moves, but the client has no promise yet.
+                let until = self.now + Duration::from_secs(lease.ttl as u64);
+                self.model.insert(id, (lease.granted, until));
+                self.ending.retain(|(ending, _)| *ending != id);
+            }
+            (Renewal::Unknown, None) => {}
             (Renewal::Ending, Some(lease)) => {
                 let known = self.model.get(&id).copied();
                 let is_due = known.is_some_and(|known| known.1 <= self.now);
@@ -279,7 +285,7 @@ impl Driver {
         for _ in 0..4 {
             for id in (0..IDS).map(|number| LeaseId(number as i64 - 20)) {
                 let view = self.table.view();
-                let _ = self.deadlines.renew(id, self.now, &view);
+                let _ = self.deadlines.renew(id, self.now, self.now, &view);
             }
             for (id, granted, remaining) in self.deadlines.to_checkpoint(self.now, MAX) {
                 self.log.push_back(Command::Checkpoint { id, granted, remaining });
@@ -295,7 +301,12 @@ impl Driver {
         let view = self.table.view();
         for (id, lease) in view.iter() {
             let renewed = Renewal::Renewed { ttl: lease.ttl };
-            assert_eq!(self.deadlines.renew(id, self.now, &view), renewed, "{}", self.place);
+            assert_eq!(
+                self.deadlines.renew(id, self.now, self.now, &view),
+                renewed,
+                "{}",
+                self.place
+            );
             assert_eq!(lease.remaining, 0, "{}", self.place);
         }
         assert_eq!(self.deadlines.stats().known_count, view.len());

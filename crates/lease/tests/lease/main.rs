@@ -2,6 +2,7 @@
 //! with simple models.
 
 mod chunks;
+mod clock;
 mod deadlines;
 mod leader_changes;
 mod random;

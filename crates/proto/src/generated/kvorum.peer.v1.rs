@@ -94,6 +94,18 @@ pub struct Report {
     pub root_password_differs: bool,
     #[prost(message, optional, tag = "32")]
     pub witness: ::core::option::Option<WitnessState>,
+    /// Absent if there are none. Only a leader knows of them, and only since version 0.5.0.
+    #[prost(message, optional, tag = "33")]
+    pub leases_awaiting_space: ::core::option::Option<ExpiredLeases>,
+}
+/// Leases that have expired, and cannot be revoked because the tombstones of their keys do not fit on the disks.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExpiredLeases {
+    #[prost(uint64, tag = "1")]
+    pub count: u64,
+    /// The first few of them.
+    #[prost(sfixed64, repeated, tag = "2")]
+    pub ids: ::prost::alloc::vec::Vec<i64>,
 }
 /// A member's view of the witness. Absent if it has no `--witness-url`, and its configuration has no witness.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -8,7 +8,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use super::leadership_log::LeadershipLog;
 use crate::environment::{Environment, FatalError};
 use crate::health::Health;
-use crate::leases::{LeaderState, LeaseDeadlines};
+use crate::leases::LeaseDeadlines;
 use crate::peers::messages::position;
 use crate::raft::adapters::Report;
 use crate::raft::{Leadership, RaftMember, VotedLeader};
@@ -61,10 +61,7 @@ impl<E: Environment> LeaderPublisher<E> {
                 // Only the confirmations count here, not the index.
                 E::spawn(async move { _ = reads.index_for_follower().await });
             }
-            let are_reads_blocked = self.raft.are_reads_blocked();
-            let leads =
-                leading_term.map(|term| LeaderState { term, is_confirmed, are_reads_blocked });
-            self.lease_deadlines.set_leadership(leads);
+            self.lease_deadlines.set_leadership(leading_term, self.raft.barrier_time_max());
             if has_changed {
                 self.proposals.leadership_changed();
             }

@@ -8,9 +8,9 @@ use kvorum_wal::Log;
 use tokio::sync::watch;
 
 use crate::elections::Elections;
-use crate::environment::{Environment, MemberSetup, SmallFile, Stop, Watchdog};
+use crate::environment::{Clock, Environment, MemberSetup, SmallFile, Stop, Watchdog};
 use crate::health::{Deployments, Health, StartRecords};
-use crate::leases::{LeaseDeadlines, LeaseRequests, Leases};
+use crate::leases::{Clocks, LeaseDeadlines, LeaseRequests, Leases};
 use crate::member::components::{Components, Notifiers};
 use crate::membership::Changes;
 use crate::membership::autopilot::Pilot;
@@ -154,8 +154,8 @@ fn leases<E: Environment>(
 ) -> Arc<Leases<E>> {
     let clock = &parts.transfers.clock;
     let notifier = parts.notifiers.lease_deadlines.clone();
-    let deadlines =
-        LeaseDeadlines::new(clock.clone(), raft.reader.clone(), &raft.settings, notifier);
+    let clocks = Clocks { elapsed: clock.clone(), awake: Clock::start::<E::Runtime>() };
+    let deadlines = LeaseDeadlines::new(clocks, raft.reader.clone(), &raft.settings, notifier);
     Arc::new(Leases {
         raft: raft.clone(),
         budget: budget.clone(),

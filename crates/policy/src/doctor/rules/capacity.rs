@@ -1,7 +1,9 @@
 //! Findings about limits, quotas, disks, leases and history.
 
 use kvorum_proto::admin::Severity::{Critical, Warning};
-use kvorum_proto::peer::{Capacity, LeaseCount, LimitRefusals, PrefixLimit, PrefixQuota, Resource};
+use kvorum_proto::peer::{
+    Capacity, ExpiredLeases, LeaseCount, LimitRefusals, PrefixLimit, PrefixQuota, Resource,
+};
 
 use crate::doctor::facts::Facts;
 use crate::doctor::finding::{Findings, critical_if};
@@ -40,6 +42,7 @@ pub(crate) fn check(facts: &Facts, findings: &mut Findings) {
     check_limits(facts, findings);
     facts.view.quotas.iter().for_each(|quota| check_prefix(facts, quota, findings));
     check_leases(facts, findings);
+    check_expired_leases(facts, findings);
     check_history(facts, findings);
 }
 
@@ -180,6 +183,25 @@ fn check_leases(facts: &Facts, findings: &mut Findings) {
         };
         let remedy = "fix the client that does not revoke its leases; they end with their TTL, and kvorumctl du counts them by user";
         findings.add(Warning, "too-many-leases", None, evidence, remedy);
+    }
+}
+
+/// The keys of such a lease stay, so a lock among them is never released.
+fn check_expired_leases(facts: &Facts, findings: &mut Findings) {
+    for (member, report) in facts.reports() {
+        let Some(ExpiredLeases { count, ids }) = &report.leases_awaiting_space else { continue };
+        let mut names: Vec<String> = ids.iter().map(|id| format!("lease {id:016x}")).collect();
+        let unnamed_count = count.saturating_sub(ids.len() as u64);
+        if unnamed_count > 0 {
+            names.push(format!("{unnamed_count} more"));
+        }
+        let evidence = format!(
+            "expired, but not revoked, because the disks have no space for the tombstones of the keys: {}",
+            names.join(", ")
+        );
+        let remedy = "add disk space, or delete the keys in smaller ranges, compact and defrag; kvorumctl lease timetolive --keys ID \
+                      lists them";
+        findings.add(Critical, "lease-expiry-blocked", Some(member), evidence, remedy);
     }
 }
 

@@ -1,7 +1,8 @@
 //! The thresholds of the rules.
 
 use kvorum_proto::peer::{
-    BackupState, Capacity, ClusterView, Latency, LeaseCount, LocationState, PeerLatency, Report,
+    BackupState, Capacity, ClusterView, ExpiredLeases, Latency, LeaseCount, LocationState,
+    PeerLatency, Report,
 };
 
 use super::sample::{healthy, of};
@@ -132,6 +133,16 @@ fn backups_are_judged_by_any_member_that_has_heard_of_them() {
 fn a_prefix_in_a_remedy_is_one_word_of_a_shell() {
     let words = [&b"/a-b/"[..], b"", b"-x", b"a'; rm $x\n"].map(shell_word);
     assert_eq!(words, ["/a-b/", "-- $''", "-- $'-x'", r"-- $'a\'; rm $x\n'"]);
+}
+
+#[test]
+fn expired_leases_that_wait_for_space_are_named() {
+    let mut facts = healthy(3);
+    let leases = ExpiredLeases { count: 7, ids: vec![0x1f, 0x20] };
+    facts.members[0].report.as_mut().unwrap().leases_awaiting_space = Some(leases);
+    let found = found(&facts);
+    assert!(found.starts_with("Critical lease-expiry-blocked m0"), "{found}");
+    assert!(found.ends_with("lease 000000000000001f, lease 0000000000000020, 5 more"), "{found}");
 }
 
 #[test]
