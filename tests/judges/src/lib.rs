@@ -9,6 +9,7 @@ pub mod custody;
 pub mod doctor;
 pub mod fault;
 pub mod history;
+pub mod keep_alive;
 mod key_range;
 pub mod lease;
 pub mod linear;

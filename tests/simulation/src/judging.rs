@@ -5,7 +5,7 @@ use std::time::Duration;
 use kvorum_judges::cluster::{self, Observation, Sighting};
 use kvorum_judges::history::History as JudgedHistory;
 use kvorum_judges::verdict::Found;
-use kvorum_judges::{custody, doctor, lease, linear, quorum, recovery, verdict};
+use kvorum_judges::{custody, doctor, keep_alive, lease, linear, quorum, recovery, verdict};
 
 use crate::profile::Profile;
 use crate::workload::last::RECOVERY;
@@ -55,6 +55,8 @@ pub fn judge(
     let stuck = recovery::check(&record.recovery_events);
     wrong.extend(stuck.iter().map(|fault| Found::by("recovery", fault)));
     wrong.extend(doctor::check(&record.doctor_events).iter().map(|it| Found::by("doctor", it)));
+    let kept = record.keepers.iter().flat_map(keep_alive::check);
+    wrong.extend(kept.map(|fault| Found::by("keep_alive", &fault)));
     (wrong, found.is_undecided)
 }
 

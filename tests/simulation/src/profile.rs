@@ -29,6 +29,10 @@ pub struct Profile {
     pub weights: Vec<(Kind, u64)>,
     /// The least and the greatest delay of a message, in nanoseconds.
     pub delay_nanos: (u64, u64),
+    /// The rate of each link. None: no limit.
+    pub link_bytes_per_second: Option<u64>,
+    /// The round trips of a new connection after that of TCP: kvorum's handshake, and one more with TLS.
+    pub handshake_round_trips: u32,
     /// The election timeout of most members.
     pub election_timeout: Duration,
     /// The factor by which the first member's election timeout is longer, so that it leads for longer without contact
@@ -93,6 +97,8 @@ impl Profile {
             fault_interval: Duration::from_millis(300 + random(3000)),
             weights,
             delay_nanos: (nearest + 100_000, nearest + slowest_link.unwrap_or(500_000)),
+            link_bytes_per_second: None,
+            handshake_round_trips: 1,
             election_timeout: 10 * heartbeat_interval,
             patience,
             heartbeat_interval,
@@ -132,6 +138,8 @@ impl Profile {
             fault_interval: Duration::MAX,
             weights: Vec::new(),
             delay_nanos: (100_000, 500_000),
+            link_bytes_per_second: None,
+            handshake_round_trips: 2,
             election_timeout: 10 * HEARTBEAT_INTERVAL,
             patience: 1,
             heartbeat_interval: HEARTBEAT_INTERVAL,
@@ -149,6 +157,27 @@ impl Profile {
             wal: kvorum_wal::Options { segment_bytes: 64 << 10, ..kvorum_wal::Options::default() },
             hub: hub(true),
         }
+    }
+
+    /// Puts the members far apart with the default timeouts, or on narrow links, or both: a round trip takes up to 0.8 election
+    /// timeouts, and a link carries 1 or 2 Mbit/s. `random` returns a number below its argument.
+    pub fn draw_slow_links(&mut self, mut random: impl FnMut(u64) -> u64) {
+        let kind = random(3);
+        if kind != 0 {
+            let one_way = [180_000_000, 300_000_000, 399_000_000][random(3) as usize];
+            self.delay_nanos = (one_way, one_way + 1_000_000);
+            self.heartbeat_interval = HEARTBEAT_INTERVAL;
+            self.election_timeout = 10 * HEARTBEAT_INTERVAL;
+            self.handshake_round_trips = 1 + random(2) as u32;
+        }
+        if kind != 1 {
+            self.link_bytes_per_second = Some(125_000 << random(2));
+        }
+    }
+
+    /// The longest round trip between two members while no fault delays it.
+    pub fn round_trip(&self) -> Duration {
+        Duration::from_nanos(2 * self.delay_nanos.1)
     }
 
     /// The number of machines at the start.

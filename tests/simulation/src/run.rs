@@ -31,6 +31,9 @@ use crate::world::{SimMember, World};
 /// The time limit of the last phase.
 const LAST_PHASE: Duration = Duration::from_secs(600);
 
+/// One seed in this many has far or narrow links, beside its faults.
+const SLOW_LINKS_ONE_IN: u64 = 8;
+
 /// The faults that last while they are held, and the most of them that are repeated for the doctor.
 const LASTING: [Kind; 9] = [
     Kind::Kill,
@@ -140,6 +143,9 @@ impl Plan {
             let mut mix = Mix::draw(random);
             let Some(trial) = trial else {
                 profile.switches.draw_maintenance(random);
+                if random(SLOW_LINKS_ONE_IN) == 0 {
+                    profile.draw_slow_links(random);
+                }
                 return (profile, faults, mix);
             };
             trial.arrange(&mut profile, &mut mix, random);
@@ -206,6 +212,9 @@ impl Plan {
         profile.fault_interval += profile.election_timeout / 2;
         let faults = faults::draw(&profile, &mut random);
         let mix = Mix::draw(&mut random);
+        if random(SLOW_LINKS_ONE_IN) == 0 {
+            profile.draw_slow_links(&mut random);
+        }
         let cut = Cut { faults: (0..faults.len()).collect(), time: profile.time, mix };
         Plan { seed, profile, faults, mix, trial: None, cut }
     }
@@ -305,6 +314,9 @@ impl Plan {
         world.spawn(administrator.boxed());
         world.start_compactions(recorder);
         world.start_hash_checks();
+        if self.cut.mix.leases > 0 {
+            world.start_keep_alives();
+        }
         if let Some(trial) = self.trial {
             world.spawn(trial.run(world.clone(), recorder.clone()).boxed());
         }

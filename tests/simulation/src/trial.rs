@@ -4,12 +4,14 @@
 //! | trial | trouble | requirement |
 //! |---|---|---|
 //! | distance | members are 5 to 150 ms apart | no election, and writes go on |
+//! | slow links | round trips take up to 0.8 election timeouts, or links carry 1 Mbit/s, or both | the same |
 //! | slow follower | a disk stands still for up to 20 s, again and again | the same, and the leader's log stays short |
 //! | full disk | the disk of one member is full | writes go on |
 //! | addition | a member is added while one of five is down | it is added |
 //! | replacement | a member is replaced, and the leader dies when that is answered | the other two take writes |
 //! | old disk | a disk is replaced by an older copy of it | the member stops |
 //! | priority | the preferred one of five reaches only one other member | the leader stays |
+//! | lost quorum | all followers are paused for longer than a TTL, again and again | the judges' rules for leases |
 //! | restarts | members are killed and started again | the judges' rules for every cluster |
 //! | late answers | a leader gets old answers after it was replaced | the same |
 //!
@@ -36,8 +38,9 @@ const ONE_IN: u64 = 8;
 /// The time limit for a write while a majority is healthy, not counting the distance.
 const WRITE_MAX: Duration = Duration::from_secs(4);
 
-/// The time in which a new cluster has to get a stable leader.
+/// The time in which a new cluster has to get a stable leader, and the round trips that come on top of it.
 const BEGUN: Duration = Duration::from_secs(6);
+const BEGUN_ROUND_TRIPS: u32 = 20;
 
 /// The longest delay of a worker's step by a slow disk.
 const SLOW: Duration = Duration::from_secs(20);
@@ -68,6 +71,10 @@ const PRIORITY_ELECTED: Duration = Duration::from_secs(20);
 pub enum Trial {
     /// All members are far from each other.
     Distance,
+    /// The members have the default timeouts, and are far apart or on narrow links.
+    SlowLinks,
+    /// All followers are paused for a while, again and again.
+    LostQuorum,
     /// The disk of a follower is slower than the writes.
     SlowFollower,
     /// The disk of one member is full.
@@ -87,7 +94,7 @@ pub enum Trial {
 }
 
 impl Trial {
-    const ALL: [Trial; 9] = [
+    const ALL: [Trial; 11] = [
         Trial::Distance,
         Trial::SlowFollower,
         Trial::FullDisk,
@@ -97,6 +104,8 @@ impl Trial {
         Trial::LateAnswers,
         Trial::Replacement,
         Trial::Priority,
+        Trial::SlowLinks,
+        Trial::LostQuorum,
     ];
 
     /// The trial of a seed, if the seed is one.
@@ -109,6 +118,8 @@ impl Trial {
     pub fn name(self) -> &'static str {
         match self {
             Trial::Distance => "trial: distance",
+            Trial::SlowLinks => "trial: slow links",
+            Trial::LostQuorum => "trial: lost quorum",
             Trial::SlowFollower => "trial: slow follower",
             Trial::FullDisk => "trial: full disk",
             Trial::Addition => "trial: addition",
@@ -146,6 +157,13 @@ impl Trial {
             profile.time = 2 * PRIORITY_ELECTED;
             *mix = Mix { kv: 1, ..Mix::of_counts([0; 8]) };
         }
+        if self == Trial::SlowLinks {
+            profile.draw_slow_links(&mut random);
+            profile.time += BEGUN_ROUND_TRIPS * profile.round_trip();
+        }
+        if matches!(self, Trial::SlowLinks | Trial::LostQuorum) {
+            *mix = Mix { kv: 1, leases: 2, ..Mix::of_counts([0; 8]) };
+        }
         if matches!(self, Trial::Restarts | Trial::LateAnswers) {
             let writers = u64::from(self == Trial::Restarts);
             *mix = Mix { kv: writers, readers: 6, ..Mix::of_counts([0; 8]) };
@@ -155,13 +173,14 @@ impl Trial {
     /// Runs the trial until the world is over, and records every broken requirement.
     pub async fn run(self, world: World, recorder: Recorder) {
         world.note_fault(self.name(), "begins");
-        world.sleep(BEGUN).await;
+        world.sleep(BEGUN + BEGUN_ROUND_TRIPS * world.profile().round_trip()).await;
         match self {
-            Trial::Distance => {
+            Trial::Distance | Trial::SlowLinks => {
                 if leader_and_other(&world).await.is_some() {
                     keep_writing(&world, None, |_| ()).await;
                 }
             }
+            Trial::LostQuorum => lost_quorum(&world).await,
             Trial::SlowFollower => slow_follower(&world).await,
             Trial::FullDisk => full_disk(&world).await,
             Trial::Addition => addition(&world).await,
@@ -190,13 +209,14 @@ async fn leader_and_other(world: &World) -> Option<(MachineId, MachineId)> {
 /// and an election. Calls `look` after each write.
 async fn keep_writing(world: &World, spared: Option<MachineId>, look: impl Fn(&World)) {
     let term = world.newest_term();
+    let time_max = WRITE_MAX + 3 * world.profile().round_trip();
     let members: Vec<MachineId> =
         world.machines().into_iter().filter(|id| Some(*id) != spared).collect();
     for via in members.into_iter().cycle() {
         if world.is_over() {
             return;
         }
-        if let Err(why) = world.test_write(via, VALUE_BYTES, WRITE_MAX).await {
+        if let Err(why) = world.test_write(via, VALUE_BYTES, time_max).await {
             return world
                 .note_wrong(format_args!("a write fails in a trial: through {via}: {why}"));
         }
@@ -224,6 +244,18 @@ async fn slow_follower(world: &World) {
     })
     .await;
     world.set_slow(slow, Duration::ZERO);
+}
+
+/// Trial: the quorum returns without an election, so no new leader renews the leases.
+async fn lost_quorum(world: &World) {
+    while let Some((leader, _)) = leader_and_other(world).await {
+        let mut followers = world.machines();
+        followers.retain(|id| *id != leader);
+        followers.iter().for_each(|id| world.set_halted(*id, true));
+        world.sleep(Duration::from_millis(500 + world.random(7_000))).await;
+        followers.iter().for_each(|id| world.set_halted(*id, false));
+        world.sleep(Duration::from_millis(500 + world.random(5_000))).await;
+    }
 }
 
 async fn full_disk(world: &World) {

@@ -321,12 +321,13 @@ fn the_next_leader_completes_a_change_of_members() {
     simulate(|| async {
         let mut cluster = Cluster::announced(Plan::members(3)).await;
         let new = MemberId(4);
-        cluster
+        let loss = cluster
             .network
             .set_filter(move |_, to, channel, _| to != new || channel != Channel::Append);
         let leader = cluster.leader().await;
         cluster.change(leader, add(4, false), STRICT).await.expect("it is added");
         cluster.restart(new, FaultyDisk::new()).await;
+        loss.happened().await;
         let disk = {
             let node = cluster.take(leader);
             node.lose_power(7).await

@@ -12,7 +12,7 @@ use kvorum_types::MemberId;
 use crate::harness::{Cluster, PATIENCE, Plan, body_of, eventually, simulate, timeout};
 
 /// Starts a member on an old copy of its disk, and waits until it stops for that reason.
-async fn is_found_out(cluster: &mut Cluster, id: MemberId, copy: FaultyDisk) -> FaultyDisk {
+pub async fn is_found_out(cluster: &mut Cluster, id: MemberId, copy: FaultyDisk) -> FaultyDisk {
     cluster.restart(id, copy).await;
     let node = cluster.take(id);
     let fatal = timeout(PATIENCE, node.member.fatal()).await.expect("it stops");

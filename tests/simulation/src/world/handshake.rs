@@ -10,7 +10,8 @@ use kvorum_proto::peer::{JoinReply, Newcomer};
 use kvorum_types::{ClusterId, MemberId};
 use openraft_rt::AsyncRuntime;
 
-use super::network::{Route, Rx, Tx};
+use super::network::Route;
+use super::pipe::{Rx, Tx};
 use super::{SimMember, World};
 use crate::machine_id::MachineId;
 use crate::runtime::SimRuntime;
@@ -22,11 +23,14 @@ const JOIN_TIME_MAX: Duration = Duration::from_secs(5);
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(3);
 
 /// The transport of one run of a member.
+#[derive(Clone)]
 pub struct Endpoint {
     pub(super) machine: MachineId,
     pub(super) me: MemberId,
     /// The cluster that the member takes itself to be in. The members of any other refuse it.
     pub(super) cluster: ClusterId,
+    /// The time limit for each round trip of opening a connection.
+    pub(super) election_timeout: Duration,
     pub(super) world: World,
 }
 
@@ -49,7 +53,14 @@ impl Endpoint {
     /// The transport of the member on a machine.
     pub(super) fn of(world: &World, machine: MachineId, member: &SimMember) -> Endpoint {
         let status = member.status();
-        Endpoint { machine, me: status.id, cluster: status.cluster, world: world.clone() }
+        let election_timeout = world.profile().election_timeout_of(machine);
+        Endpoint {
+            machine,
+            me: status.id,
+            cluster: status.cluster,
+            election_timeout,
+            world: world.clone(),
+        }
     }
 
     /// Sends a request that the server answers, not consensus: `answer` runs in the peer's process.
@@ -73,7 +84,14 @@ impl Endpoint {
     }
 
     async fn connect_at(&self, to: MemberId, url: &str, channel: Channel) -> io::Result<(Tx, Rx)> {
-        let at = self.world.reach(self.machine, url).await?;
+        let timed_out = |_| io::Error::from(io::ErrorKind::TimedOut);
+        let reaching =
+            SimRuntime::timeout(self.election_timeout, self.world.reach(self.machine, url));
+        let at = reaching.await.map_err(timed_out)??;
+        for _ in 0..self.world.profile().handshake_round_trips {
+            let round_trip = self.world.round_trip((self.machine, at));
+            SimRuntime::timeout(2 * self.election_timeout, round_trip).await.map_err(timed_out)?;
+        }
         let member = self.shake_hands(at, to)?;
         let me = self.me;
         let [here, (tx, rx)] = self.world.pipe((self.machine, at), Route { from: me, to, channel });

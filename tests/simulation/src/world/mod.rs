@@ -15,6 +15,7 @@
 mod answered;
 mod apart;
 mod autopilot;
+mod bandwidth;
 mod compaction;
 mod copies;
 mod custody;
@@ -27,11 +28,13 @@ mod flags;
 mod handshake;
 mod hashes;
 mod hold;
+mod keep_alives;
 mod losses;
 mod members;
 mod mounts;
 mod network;
 mod node;
+mod pipe;
 mod process;
 mod put_back;
 mod recovery;
@@ -60,7 +63,8 @@ use kvorum_consensus::{Member, MemberSetup, StartError, Workers};
 use kvorum_judges::cluster::{Observation, Sighting};
 use kvorum_judges::history::ClockJump;
 use kvorum_judges::{
-    custody as custody_judge, doctor as doctor_judge, quorum, recovery as recovery_judge,
+    custody as custody_judge, doctor as doctor_judge, keep_alive, quorum,
+    recovery as recovery_judge,
 };
 use kvorum_types::{ClusterId, MemberId, Position};
 use openraft_rt::AsyncRuntime;
@@ -82,7 +86,8 @@ use crate::workload::connection::{ClientWorld, MemberConnection};
 
 pub use self::handshake::Endpoint;
 pub use self::members::MACHINES_MAX;
-pub use self::network::{Blocked, Route, Rx, Tx, Way};
+pub use self::network::{Blocked, Route, Way};
+pub use self::pipe::{Rx, Tx};
 pub use self::scripted::WorkerTask;
 
 /// A simulated member.
@@ -142,6 +147,7 @@ struct State {
     custody_events: Vec<custody_judge::Event>,
     recovery_events: Vec<recovery_judge::Event>,
     doctor_events: Vec<doctor_judge::Event>,
+    keepers: Vec<keep_alive::Keeper>,
     links: Links,
     events: VecDeque<String>,
     /// Errors that were noticed during the run.
@@ -189,6 +195,8 @@ pub struct Record {
     pub recovery_events: Vec<recovery_judge::Event>,
     /// The diagnoses, and the truth at their time.
     pub doctor_events: Vec<doctor_judge::Event>,
+    /// The clients that have sent keep-alives without a pause, and their answers.
+    pub keepers: Vec<keep_alive::Keeper>,
     /// Clock jumps.
     pub leaps: Vec<ClockJump>,
 }
@@ -213,10 +221,11 @@ impl World {
             custody_events: Vec::new(),
             recovery_events: Vec::new(),
             doctor_events: Vec::new(),
+            keepers: Vec::new(),
             replacement_count: 0,
             last_id: profile.machine_count(),
             removals: BTreeSet::new(),
-            links: Links::new(profile.delay_nanos),
+            links: Links::new(&profile),
             events: VecDeque::new(),
             wrong: Vec::new(),
             faults: BTreeMap::new(),
@@ -301,6 +310,7 @@ impl World {
             custody_events: mem::take(&mut state.custody_events),
             recovery_events: mem::take(&mut state.recovery_events),
             doctor_events: mem::take(&mut state.doctor_events),
+            keepers: mem::take(&mut state.keepers),
             leaps: mem::take(&mut state.leaps),
         }
     }
@@ -469,6 +479,11 @@ impl World {
     /// Adds a delay to messages in one direction.
     pub fn slow_down(&self, way: Way, by: Duration) {
         self.state().links.slow_down(way, by);
+    }
+
+    /// Limits the rate of all links.
+    pub fn narrow_links(&self, bytes_per_second: u64) {
+        self.state().links.bandwidth.bytes_per_second = Some(bytes_per_second);
     }
 
     /// Removes a delay that [`World::slow_down`] added.

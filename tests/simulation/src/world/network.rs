@@ -1,9 +1,5 @@
-//! The simulated network: pipes between members over links that can be slow or cut in either direction, and connections
-//! that break at any moment.
-//!
-//! Messages on one connection arrive in order or not at all, as over TCP; connections overtake each other. A message on
-//! a cut link waits until the link is repaired or its connection breaks. Now and then a request is delivered again,
-//! behind some later ones.
+//! The simulated network: links between members that can be slow, narrow or cut in either direction, and connections
+//! that break at any moment. `pipe` sends messages over them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
@@ -12,28 +8,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
-use kvorum_consensus::{Channel, PipeRx, PipeTx};
-use kvorum_proto::peer;
-use kvorum_proto::peer::message::Body;
+use kvorum_consensus::Channel;
 use kvorum_types::MemberId;
 use openraft_rt::AsyncRuntime;
-use prost::Message;
-use tokio::sync::mpsc;
 
+use super::bandwidth::Bandwidth;
 use super::{World, nanos};
 use crate::machine_id::MachineId;
-use crate::profile::SILENCE_MAX;
+use crate::profile::{Profile, SILENCE_MAX};
 use crate::runtime::{SimRuntime, scheduler};
-
-/// The number of messages under way in one direction of a connection.
-const PIPE_MESSAGES: usize = 64;
-
-/// The interval at which a message on a cut link checks whether the link is repaired.
-const LOOK: Duration = Duration::from_millis(20);
-
-/// The number of later messages that may overtake a repeated one.
-const REPEATED_BEHIND: u64 = 5;
 
 /// A link in one direction: from the first member to the second.
 pub type Way = (MachineId, MachineId);
@@ -83,21 +66,32 @@ pub(super) struct Links {
     slow: BTreeMap<Way, Duration>,
     /// The least and the greatest delay of a message, in nanoseconds.
     delay: (u64, u64),
+    pub bandwidth: Bandwidth,
     connections: Vec<Arc<Connection>>,
     /// The number of connections that each machine has tried to open to each other.
     pub calls: BTreeMap<Way, u64>,
 }
 
 #[derive(Debug)]
-struct Connection {
-    between: Way,
-    is_broken: AtomicBool,
+pub(super) struct Connection {
+    pub between: Way,
+    pub is_broken: AtomicBool,
 }
 
 impl Links {
-    pub fn new(delay: (u64, u64)) -> Links {
-        let (cut, mute, blocked, slow, calls) = Default::default();
-        Links { cut, mute, blocked, slow, delay, connections: Vec::new(), calls }
+    pub fn new(profile: &Profile) -> Links {
+        let mut bandwidth = Bandwidth::default();
+        bandwidth.bytes_per_second = profile.link_bytes_per_second;
+        Links {
+            cut: BTreeMap::new(),
+            mute: BTreeSet::new(),
+            blocked: Vec::new(),
+            slow: BTreeMap::new(),
+            delay: profile.delay_nanos,
+            bandwidth,
+            connections: Vec::new(),
+            calls: BTreeMap::new(),
+        }
     }
 
     /// Cuts a link in one direction. A link that was cut twice has to be mended twice.
@@ -125,7 +119,7 @@ impl Links {
 
     /// True while nothing passes in one direction of a connection. The first member of `between` has made the
     /// connection.
-    fn is_cut(&self, way: Way, between: Way) -> bool {
+    pub fn is_cut(&self, way: Way, between: Way) -> bool {
         self.cut.contains_key(&way)
             || self.mute.contains(&between)
             || self.blocked_since(between, Blocked::Dropped).is_some()
@@ -239,7 +233,7 @@ impl Links {
         self.connections.retain(|connection| !connection.is_broken.load(Ordering::Relaxed));
     }
 
-    fn connect(&mut self, between: Way) -> Arc<Connection> {
+    pub fn connect(&mut self, between: Way) -> Arc<Connection> {
         // Forget connections that are no longer used.
         self.connections.retain(|connection| Arc::strong_count(connection) > 1);
         let connection = Arc::new(Connection { between, is_broken: AtomicBool::new(false) });
@@ -247,7 +241,8 @@ impl Links {
         connection
     }
 
-    fn delay(&self, way: Way, random: u64) -> u64 {
+    /// The time that a packet takes on a link.
+    pub fn delay(&self, way: Way, random: u64) -> u64 {
         let (least, most) = self.delay;
         let extra = self.slow.get(&way).copied().map_or(0, nanos);
         least + random % (most - least).max(1) + extra
@@ -261,14 +256,18 @@ impl World {
         let to = found.unwrap_or_default();
         let there = (from, to);
         *self.state().links.calls.entry(there).or_default() += 1;
-        for way in [there, (to, from)] {
-            self.travel(way, there).await;
-        }
+        self.round_trip(there).await;
         let is_refused =
             self.node_is(from, |node| node.is_unplugged) || self.state().links.refuses(there);
         let is_open =
             !is_refused && self.machine_at(url) == found && self.state().may_connect(from, to);
         found.filter(|_| is_open).ok_or(io::ErrorKind::ConnectionRefused.into())
+    }
+
+    /// Waits for a packet of the first machine's connection to reach the second, and for the answer.
+    pub(super) async fn round_trip(&self, there: Way) {
+        self.travel(there, there).await;
+        self.travel((there.1, there.0), there).await;
     }
 
     /// Waits for one packet of a connection to arrive. On a cut link it never does.
@@ -286,158 +285,5 @@ impl World {
     fn machine_at(&self, url: &str) -> Option<MachineId> {
         // A forced member that is apart takes the address of its machine, which is switched off.
         self.state().nodes.values().rev().find(|node| node.url == url).map(|node| node.id)
-    }
-
-    /// The two ends of a new connection between two machines and their members, the caller's first.
-    pub fn pipe(&self, there: Way, route: Route) -> [(Tx, Rx); 2] {
-        let connection = self.state().links.connect(there);
-        let half = |way, route| {
-            let (tx, rx) = mpsc::channel(PIPE_MESSAGES);
-            let tx = Tx {
-                way,
-                route,
-                tx,
-                world: self.clone(),
-                connection: connection.clone(),
-                last: 0,
-                repeated: None,
-            };
-            (tx, Rx { way, rx, world: self.clone(), connection: connection.clone() })
-        };
-        let (tx, there_rx) = half(there, route);
-        let (back_tx, rx) =
-            half((there.1, there.0), Route { from: route.to, to: route.from, ..route });
-        [(tx, rx), (back_tx, there_rx)]
-    }
-}
-
-/// The sending half of a pipe.
-pub struct Tx {
-    way: Way,
-    route: Route,
-    tx: mpsc::Sender<(u64, Bytes)>,
-    world: World,
-    connection: Arc<Connection>,
-    /// The arrival time of the last message. Later messages on this connection arrive no sooner.
-    last: u64,
-    /// A message to repeat, and the number of messages to send before it.
-    repeated: Option<(u64, Bytes)>,
-}
-
-fn body(message: &Bytes) -> Option<Body> {
-    peer::Message::decode(message.clone()).ok()?.body
-}
-
-/// True if a message may be repeated. Requests for writes, leases, membership changes and leadership are sent once.
-fn may_repeat(message: &Bytes) -> bool {
-    matches!(
-        body(message),
-        Some(
-            Body::VoteRequest(_)
-                | Body::AppendRequest(_)
-                | Body::Notice(_)
-                | Body::ProbeRequest(_)
-                | Body::ReadIndexRequest(_)
-        )
-    )
-}
-
-impl Tx {
-    async fn transmit(&mut self, message: Bytes) -> io::Result<()> {
-        let delay = self.world.state().links.delay(self.way, scheduler::random());
-        self.last = self.last.max(scheduler::now() + delay);
-        let (from, to) = self.way;
-        scheduler::note(&from.0.to_le_bytes());
-        scheduler::note(&to.0.to_le_bytes());
-        scheduler::note(&message);
-        let gone = |_| io::Error::from(io::ErrorKind::BrokenPipe);
-        self.tx.send((self.last, message)).await.map_err(gone)
-    }
-
-    /// Sends the repeated message when it is due, and chooses the next one to repeat.
-    async fn repeat(&mut self, message: Bytes) -> io::Result<()> {
-        match self.repeated.take() {
-            Some((0, repeated)) => {
-                self.world.count_fault("repeated message");
-                self.transmit(repeated).await
-            }
-            Some((left, repeated)) => {
-                self.repeated = Some((left - 1, repeated));
-                Ok(())
-            }
-            None => {
-                let one_in = self.world.profile().repeated_one_in;
-                if one_in > 0 && scheduler::random().is_multiple_of(one_in) && may_repeat(&message)
-                {
-                    self.repeated = Some((scheduler::random() % (REPEATED_BEHIND + 1), message));
-                }
-                Ok(())
-            }
-        }
-    }
-}
-
-impl PipeTx for Tx {
-    async fn send(&mut self, parts: &[Bytes]) -> io::Result<()> {
-        if self.connection.is_broken.load(Ordering::Relaxed) {
-            return Err(io::ErrorKind::BrokenPipe.into());
-        }
-        let Some(message) = self.world.intercept(self.route, parts.concat().into()) else {
-            return Ok(());
-        };
-        match body(&message) {
-            // A refusal names the vote that the member gave last.
-            Some(Body::VoteReply(peer::VoteReply { vote: Some(vote), granted: true, .. }))
-                if vote.candidate == self.route.to.0 =>
-            {
-                self.world.check_vote(self.way.0, &vote);
-            }
-            // A reversed connection begins on the control channel. Each side then names the channel that it carries.
-            Some(Body::ReverseOpen(open)) => {
-                self.route.channel = Channel::from_wire(open.lane()).unwrap_or(self.route.channel);
-            }
-            Some(Body::SnapshotHeader(header)) if header.since_revision != 0 => {
-                self.world.count_fault("seen: increments");
-            }
-            _ => {}
-        }
-        self.transmit(message.clone()).await?;
-        self.repeat(message).await
-    }
-}
-
-/// The receiving half of a pipe.
-pub struct Rx {
-    way: Way,
-    rx: mpsc::Receiver<(u64, Bytes)>,
-    world: World,
-    connection: Arc<Connection>,
-}
-
-impl PipeRx for Rx {
-    async fn receive(&mut self) -> io::Result<Option<Bytes>> {
-        let reset = || io::Error::from(io::ErrorKind::ConnectionReset);
-        loop {
-            if self.connection.is_broken.load(Ordering::Relaxed) {
-                return Err(reset());
-            }
-            let received = SimRuntime::timeout(LOOK, self.rx.recv()).await;
-            let Ok(received) = received else { continue };
-            let Some((arrives, message)) = received else { return Ok(None) };
-            let left = arrives.saturating_sub(scheduler::now());
-            if left > 0 {
-                SimRuntime::sleep(Duration::from_nanos(left)).await;
-            }
-            while self.world.state().links.is_cut(self.way, self.connection.between) {
-                if self.connection.is_broken.load(Ordering::Relaxed) {
-                    return Err(reset());
-                }
-                SimRuntime::sleep(LOOK).await;
-            }
-            if self.connection.is_broken.load(Ordering::Relaxed) {
-                return Err(reset());
-            }
-            return Ok(Some(message));
-        }
     }
 }

@@ -89,6 +89,7 @@ impl Node {
             machine: self.id,
             me: identity.member,
             cluster: identity.cluster,
+            election_timeout: profile.election_timeout_of(self.id),
             world: world.clone(),
         };
         MemberSetup {

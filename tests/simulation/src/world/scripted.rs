@@ -2,6 +2,7 @@
 //!
 //! No operator looks after these members, and nothing restarts them. The world still checks their votes and manifests.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -43,6 +44,7 @@ impl World {
         node.member_id = Some(identity.member);
         let mut start = node.start_with(identity, None, self);
         adjust(&mut start);
+        Arc::make_mut(&mut start.transport).election_timeout = start.settings.election_timeout;
         let slow = node.slow.clone();
         self.state().nodes.insert(id, node);
 

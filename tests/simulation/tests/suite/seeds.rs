@@ -30,6 +30,7 @@ const SIGNS: &[&str] = &[
     "seen: observers",
     "seen: quotas",
     "seen: users",
+    "seen: steady keep-alives",
     "autopilot: Replace",
     "autopilot: Promote",
     "compaction: by age",

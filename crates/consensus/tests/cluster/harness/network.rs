@@ -164,6 +164,16 @@ impl Network {
         self.world.slow_down(way(from, to), delay);
     }
 
+    /// Limits the rate of all links.
+    pub fn narrow(&self, bytes_per_second: u64) {
+        self.world.narrow_links(bytes_per_second);
+    }
+
+    /// Breaks all connections between two members, with the messages under way.
+    pub fn reset(&self, one: MemberId, other: MemberId) {
+        self.world.break_between(MachineId(one.0), MachineId(other.0));
+    }
+
     /// Delivers the messages that were held back, in order.
     pub fn release(&self, from: MemberId, to: MemberId) {
         self.world.mend(&[way(from, to)]);

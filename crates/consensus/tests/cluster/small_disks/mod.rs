@@ -149,6 +149,10 @@ fn leases_expire_only_once_the_tombstones_of_their_keys_fit() {
         node.leap(Duration::from_secs(600));
         sleep(Duration::from_secs(5)).await;
         assert_eq!(node.member.leases(), [LeaseId(1)]);
+        // An error would end the client's stream, and with it the keep-alives of its other leases.
+        assert_eq!(node.member.keep_alive(LeaseId(1)).await, Ok(0));
+        let reported = || node.member.report().leases_awaiting_space.map(|leases| leases.ids);
+        assert_eq!(reported(), Some(vec![1]));
         for prefix in workload::parts().take_while(|_| !node.member.leases().is_empty()) {
             // The expiry may take the space first.
             drop((node.try_delete(&prefix).await, node.try_compact().await));
@@ -156,6 +160,7 @@ fn leases_expire_only_once_the_tombstones_of_their_keys_fit() {
             sleep(Duration::from_secs(1)).await;
         }
         assert!(node.member.leases().is_empty());
+        assert_eq!(reported(), None);
         cluster.stop().await;
     });
 }

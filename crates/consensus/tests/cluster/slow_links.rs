@@ -1,0 +1,261 @@
+//! Members with the default timeouts, far apart or on narrow links. Every connection takes three round trips, as with TLS.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use kvorum_consensus::{Channel, Settings};
+use kvorum_types::{LeaseId, MemberId};
+
+use crate::harness::{
+    Cluster, Network, Node, Plan, eventually, grant, noise, now, simulate, sleep,
+};
+use crate::old_copies::is_found_out;
+use crate::snapshots::count_snapshots;
+
+/// 0.8 election timeouts.
+const ROUND_TRIP: Duration = Duration::from_millis(800);
+
+/// 1 Mbit/s.
+const NARROW: u64 = 125_000;
+
+const fn seconds(count: u64) -> Duration {
+    Duration::from_secs(count)
+}
+
+fn default_timeouts(settings: &mut Settings) {
+    settings.heartbeat_interval = Duration::from_millis(100);
+    settings.election_timeout = seconds(1);
+}
+
+fn plan(member_count: u64) -> Plan {
+    Plan { adjust: default_timeouts, ..Plan::members(member_count) }
+}
+
+fn move_apart(network: &Network, ids: &[MemberId]) {
+    for from in ids {
+        for to in ids.iter().filter(|to| *to != from) {
+            network.slow_down(*from, *to, ROUND_TRIP / 2);
+        }
+    }
+}
+
+/// A cluster whose members have been far apart for a while.
+async fn far_cluster(plan: Plan) -> Cluster {
+    let cluster = Cluster::announced(plan).await;
+    sleep(seconds(5)).await;
+    move_apart(&cluster.network, &cluster.ids());
+    sleep(seconds(5)).await;
+    cluster
+}
+
+fn newest_term(cluster: &Cluster) -> u64 {
+    cluster.nodes.iter().map(|node| node.member.status().term).max().expect("a member")
+}
+
+/// Lets time pass, and checks that all members name the same leader throughout.
+async fn assert_leader_stays(cluster: &Cluster, leader: MemberId, time: Duration) {
+    let end = now() + time;
+    while now() < end {
+        for node in &cluster.nodes {
+            assert_eq!(node.member.status().leader, Some(leader), "on member {}", node.id);
+        }
+        sleep(Duration::from_millis(20)).await;
+    }
+}
+
+#[test]
+fn far_members_keep_their_leader_and_serve_every_kind_of_request() {
+    simulate(|| async {
+        for plan in [plan(3), plan(5), Plan { has_witness: true, ..plan(2) }] {
+            let cluster = far_cluster(plan).await;
+            let leader = cluster.leader().await;
+            let term = newest_term(&cluster);
+            assert_leader_stays(&cluster, leader, seconds(30)).await;
+            for (id, node) in (1..).zip(&cluster.nodes) {
+                node.put("key", &id.to_string()).await.expect("a put");
+                assert_eq!(cluster.other_than(node.id).get("key").await, Some(id.to_string()));
+                grant(&node.member, id, 5).await.expect("a grant");
+                assert_eq!(node.member.keep_alive(LeaseId(id)).await, Ok(5));
+                let witness = node.member.report().witness;
+                assert!(witness.is_none_or(|witness| witness.holder.is_none()));
+            }
+            eventually("the expiry", || cluster.node(leader).member.leases().is_empty()).await;
+            assert_eq!(newest_term(&cluster), term);
+            cluster.stop().await;
+        }
+    });
+}
+
+#[test]
+fn a_sudden_distance_costs_no_election() {
+    simulate(|| async {
+        let cluster = Cluster::announced(plan(3)).await;
+        sleep(seconds(5)).await;
+        let term = newest_term(&cluster);
+        move_apart(&cluster.network, &cluster.ids());
+        sleep(seconds(30)).await;
+        assert_eq!(newest_term(&cluster), term);
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn far_members_bootstrap_and_elect_a_leader() {
+    simulate(|| async {
+        let plan = plan(3);
+        let network = Network::default();
+        let ids = [1, 2, 3].map(MemberId);
+        move_apart(&network, &ids);
+        let mut cluster = Cluster { plan, network, nodes: Vec::new() };
+        for id in ids {
+            cluster.restart(id, kvorum_disk::FaultyDisk::new()).await;
+        }
+        cluster.all_serve().await;
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn far_members_replace_a_killed_leader_and_take_it_back() {
+    simulate(|| async {
+        let mut cluster = far_cluster(plan(3)).await;
+        let leader = cluster.leader().await;
+        let term = newest_term(&cluster);
+        let disk = cluster.take(leader).kill().await;
+        cluster.all_serve().await;
+        cluster.restart(leader, disk).await;
+        cluster.all_serve().await;
+        assert_eq!(newest_term(&cluster), term + 1);
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn a_far_follower_reconnects_after_a_reset() {
+    simulate(|| async {
+        let cluster = far_cluster(plan(3)).await;
+        let leader = cluster.leader().await;
+        let term = newest_term(&cluster);
+        cluster.network.reset(leader, cluster.other_than(leader).id);
+        cluster.all_serve().await;
+        assert_eq!(newest_term(&cluster), term);
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn a_far_leader_hands_over() {
+    simulate(|| async {
+        let cluster = far_cluster(plan(3)).await;
+        let leader = cluster.leader().await;
+        let target = cluster.other_than(leader).id;
+        cluster.node(leader).member.transfer_leadership(Some(target)).await.expect("a transfer");
+        assert_eq!(cluster.leader().await, target);
+        cluster.stop().await;
+    });
+}
+
+/// The start waits an election timeout for peers that do not answer, which is less than connecting takes.
+#[test]
+fn far_peers_stop_a_member_on_an_older_copy_before_it_votes() {
+    simulate(|| async {
+        let mut cluster = far_cluster(plan(3)).await;
+        let id = cluster.other_than(cluster.leader().await).id;
+        let disk = cluster.take(id).stop().await;
+        let copy = disk.fork();
+        cluster.restart(id, disk).await;
+        cluster.all_serve().await;
+        sleep(seconds(5)).await;
+        drop(cluster.take(id).kill().await);
+        is_found_out(&mut cluster, id, copy).await;
+        cluster.stop().await;
+    });
+}
+
+/// Counts the bytes that are sent to a member on append connections.
+fn count_appended_bytes(network: &Network, follower: &Node) -> Arc<AtomicUsize> {
+    let bytes = Arc::new(AtomicUsize::new(0));
+    let counted = bytes.clone();
+    let id = follower.id;
+    network.observe(move |_, to, channel, message| {
+        if to == id && channel == Channel::Append {
+            counted.fetch_add(message.len(), Ordering::Relaxed);
+        }
+    });
+    bytes
+}
+
+#[test]
+fn a_large_put_crosses_a_narrow_link_once() {
+    const VALUE_BYTES: usize = 600_000;
+    simulate(|| async {
+        for is_far in [false, true] {
+            let cluster = match is_far {
+                true => far_cluster(plan(3)).await,
+                false => Cluster::announced(plan(3)).await,
+            };
+            cluster.network.narrow(NARROW);
+            let leader = cluster.leader().await;
+            let term = newest_term(&cluster);
+            let bytes = count_appended_bytes(&cluster.network, cluster.other_than(leader));
+            cluster.node(leader).put("large", &noise(1, VALUE_BYTES)).await.expect("a put");
+            cluster.agree().await;
+            assert!(bytes.load(Ordering::Relaxed) < VALUE_BYTES * 11 / 10, "{bytes:?}");
+            assert_eq!(newest_term(&cluster), term);
+            cluster.stop().await;
+        }
+    });
+}
+
+/// The second put fills the socket for longer than the first has time left.
+#[test]
+fn a_large_put_does_not_delay_the_commit_of_the_one_before() {
+    simulate(|| async {
+        let cluster = Cluster::announced(plan(3)).await;
+        cluster.network.narrow(NARROW);
+        let leader = cluster.node(cluster.leader().await);
+        let second = async {
+            sleep(Duration::from_millis(100)).await;
+            drop(leader.put("second", &noise(2, 1_000_000)).await);
+        };
+        let value = noise(1, 400_000);
+        let (first, ()) = futures_util::future::join(leader.put("first", &value), second).await;
+        first.expect("a put");
+        cluster.agree().await;
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn a_link_that_only_trickles_is_dropped() {
+    simulate(|| async {
+        let cluster = Cluster::announced(plan(3)).await;
+        let leader = cluster.leader().await;
+        let bytes = count_appended_bytes(&cluster.network, cluster.other_than(leader));
+        cluster.network.narrow(3_000);
+        drop(cluster.node(leader).put("large", &noise(1, 100_000)).await);
+        assert!(bytes.load(Ordering::Relaxed) > 200_000, "it was not sent again: {bytes:?}");
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn a_snapshot_crosses_a_narrow_link_in_one_transfer() {
+    simulate(|| async {
+        let mut cluster =
+            Cluster::announced(Plan { adjust: default_timeouts, ..Plan::small_log(3) }).await;
+        let leader = cluster.leader().await;
+        let behind = cluster.other_than(leader).id;
+        let disk = cluster.take(behind).kill().await;
+        cluster.node(leader).put_noise("key", 800, 10_000).await;
+        sleep(seconds(15)).await;
+        cluster.network.narrow(NARROW);
+        let snapshots = count_snapshots(&cluster.network);
+        cluster.restart(behind, disk).await;
+        sleep(seconds(90)).await;
+        cluster.agree().await;
+        assert_eq!(snapshots.load(Ordering::Relaxed), 1);
+        cluster.stop().await;
+    });
+}
