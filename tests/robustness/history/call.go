@@ -1,0 +1,54 @@
+package history
+
+import (
+	"cmp"
+	"slices"
+
+	"go.etcd.io/etcd/tests/v3/robustness/model"
+	"go.etcd.io/etcd/tests/v3/robustness/report"
+)
+
+// call is a request with its outcome. Times are nanoseconds since the start of the run.
+type call struct {
+	request    model.EtcdRequest
+	response   model.MaybeEtcdResponse
+	sentAt     int64
+	returnedAt int64
+}
+
+// calls returns the calls of all clients, in the order in which they were sent.
+func calls(clients []report.ClientReport) []*call {
+	var all []*call
+	for _, client := range clients {
+		for _, operation := range client.KeyValue {
+			all = append(all, &call{
+				request:    operation.Input.(model.EtcdRequest),
+				response:   operation.Output.(model.MaybeEtcdResponse),
+				sentAt:     operation.Call,
+				returnedAt: operation.Return,
+			})
+		}
+	}
+	slices.SortStableFunc(all, func(a, b *call) int { return cmp.Compare(a.sentAt, b.sentAt) })
+	return all
+}
+
+// isAnswered is false after a timeout or any other error. Such a call may or may not have taken effect.
+func (c *call) isAnswered() bool {
+	return c.response.Error == ""
+}
+
+// hasWritten is true for a transaction whose response shows that it has created a revision. The suite records plain
+// puts and deletes as transactions too.
+func (c *call) hasWritten() bool {
+	if !c.isAnswered() || c.request.Type != model.Txn {
+		return false
+	}
+	operations := c.request.Txn.OperationsOnSuccess
+	if c.response.Txn.Failure {
+		operations = c.request.Txn.OperationsOnFailure
+	}
+	isPut := func(operation model.EtcdOperation) bool { return operation.Type == model.PutOperation }
+	hasDeleted := func(result model.EtcdOperationResult) bool { return result.Deleted > 0 }
+	return slices.ContainsFunc(operations, isPut) || slices.ContainsFunc(c.response.Txn.Results, hasDeleted)
+}
