@@ -22,6 +22,7 @@ type options struct {
 	isSelfTest      bool
 	checkTimeout    time.Duration
 	recheck         string
+	keepsData       bool
 
 	isEtcd   bool
 	programs string
@@ -46,6 +47,7 @@ func parseOptions() (options, error) {
 	flag.BoolVar(&o.isSelfTest, "self-test", false, "plant faults that the checks must catch")
 	flag.DurationVar(&o.checkTimeout, "check-timeout", 5*time.Minute, "the time limit for the check of linearizability")
 	flag.StringVar(&o.recheck, "recheck", "", "start no run, and check the history in the report `folder` of a failed run again")
+	flag.BoolVar(&o.keepsData, "keep", false, "keep the members' data and logs of passed runs too")
 	flag.BoolVar(&o.isEtcd, "etcd", false, "test etcd, in the shapes that it has")
 	flag.StringVar(&o.programs, "programs", "", "the `folder` with kvorum or etcd (default: target/debug, or fetch etcd)")
 	flag.StringVar(&o.release, "release", "", "the `folder` with kvorum of the last release (default: build it)")

@@ -127,6 +127,10 @@ func (s *series) runIsolated(plan plan) error {
 	fmt.Printf("%s %5d requests %4d unanswered %6d events %3.0f s %4.1f CPU s  %s\n",
 		plan, outcome.Counts.Answered, outcome.Counts.UnansweredWrites, outcome.Counts.Events,
 		time.Since(began).Seconds(), cpuTime.Seconds(), verdict)
+	if hasPassed && s.options.keepsData {
+		fmt.Printf("    logs: %s\n", folder)
+		return nil
+	}
 	if hasPassed {
 		return os.RemoveAll(folder)
 	}

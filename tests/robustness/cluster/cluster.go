@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -48,6 +49,11 @@ func New(options Options) *Cluster {
 
 // Start bootstraps the cluster. It returns when all members serve reads, and the witness, if any, has its vote.
 func (c *Cluster) Start(ctx context.Context) error {
+	if c.options.HasWitness {
+		if err := os.Mkdir(c.witnessFolder(), 0o755); err != nil {
+			return err
+		}
+	}
 	for _, program := range c.options.Programs {
 		member, err := c.NewMember(program)
 		if err != nil {
@@ -169,7 +175,11 @@ func (c *Cluster) commonFlags() []string {
 		flags = append(flags, "--peer-auto-tls")
 	}
 	if c.options.HasWitness {
-		flags = append(flags, "--witness-url=file://"+filepath.Join(c.options.Folder, "witness"))
+		flags = append(flags, "--witness-url=file://"+c.witnessFolder())
 	}
 	return flags
+}
+
+func (c *Cluster) witnessFolder() string {
+	return filepath.Join(c.options.Folder, "witness")
 }
