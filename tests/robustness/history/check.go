@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log"
-	"slices"
 	"time"
 
 	"github.com/anishathalye/porcupine"
@@ -53,12 +52,13 @@ type Counts struct {
 // Check checks linearizability, watches and reads at old revisions. It returns nil only if all three checks have run and
 // passed. If the history is not linearizable, Check draws it in the HTML file at drawingPath.
 func (h History) Check(logger *zap.Logger, timeout time.Duration, drawingPath string) error {
-	clients := h.Clients
-	persisted, rebuildErr := persistedRequests(clients)
+	persisted, clients, rebuildErr := rebuild(h.Clients)
 	if rebuildErr != nil {
 		// The run has failed, and the check of linearizability can show where. The check of watches would panic at the
 		// first event that the incomplete list lacks.
-		clients = withoutWatches(clients)
+		for index := range clients {
+			clients[index].Watch = nil
+		}
 	}
 	config := validate.Config{ExpectRevisionUnique: h.HasOneEventPerRevision}
 	result := validate.ValidateAndReturnVisualize(logger, config, clients, persisted, timeout)
@@ -83,14 +83,6 @@ func (h History) Check(logger *zap.Logger, timeout time.Duration, drawingPath st
 		return fmt.Errorf("a check had nothing to look at: %+v", counts)
 	}
 	return nil
-}
-
-func withoutWatches(clients []report.ClientReport) []report.ClientReport {
-	stripped := slices.Clone(clients)
-	for index := range stripped {
-		stripped[index].Watch = nil
-	}
-	return stripped
 }
 
 // requireSuccess is stricter than the suite, which takes a skipped check for a pass.
@@ -120,7 +112,7 @@ func (h History) Counts() Counts {
 			if call.request.Type == model.Range && call.request.Range.Revision != 0 {
 				counts.OldRevisionReads++
 			}
-		case !call.request.IsRead():
+		case call.isUnansweredWrite():
 			counts.UnansweredWrites++
 		}
 	}

@@ -2,6 +2,7 @@ package history
 
 import (
 	"errors"
+	"fmt"
 	"path/filepath"
 	"testing"
 	"time"
@@ -42,7 +43,7 @@ func TestAWriteCannotExplainARevisionThatExistedBeforeItWasSent(t *testing.T) {
 	s := newScript()
 	s.put("a", "first", 3)
 	s.unansweredPut("b", "late")
-	_, err := persistedRequests(s.history().Clients)
+	_, _, err := rebuild(s.history().Clients)
 	require.EqualError(t, err, "no request explains revision 2")
 }
 
@@ -50,7 +51,7 @@ func TestAnUnansweredWriteExplainsOnlyOneRevision(t *testing.T) {
 	s := newScript()
 	s.unansweredPut("a", "twice")
 	s.put("b", "last", 4)
-	_, err := persistedRequests(s.history().Clients)
+	_, _, err := rebuild(s.history().Clients)
 	require.EqualError(t, err, "no request explains revision 3")
 }
 
@@ -77,6 +78,31 @@ func TestAHistoryPassesOnlyIfEachCheckHadSomethingToLookAt(t *testing.T) {
 	require.ErrorContains(t, check(t, s.history()), "nothing to look at")
 	s.read(2, 2, keyValue("a", "first", 2))
 	require.NoError(t, check(t, s.history()))
+}
+
+func TestManyIdenticalUnansweredDeletesDoNotMakeTheCheckTimeOut(t *testing.T) {
+	s := newScript()
+	for revision := int64(2); revision < 60; revision += 2 {
+		s.put("a", fmt.Sprint(revision), revision)
+		s.unansweredDelete("a")
+		s.unansweredDelete("a")
+	}
+	s.put("b", "last", 60)
+	s.read(60, 60, keyValue("b", "last", 60))
+	s.watch.Request.Revision = 60
+	s.event("b", "last", 60)
+	require.NoError(t, check(t, s.history()))
+}
+
+func TestAStaleReadAfterAnUnansweredWriteIsNotLinearizable(t *testing.T) {
+	s := newScript()
+	s.put("a", "first", 2)
+	s.unansweredPut("b", "kept")
+	s.read(0, 3, keyValue("b", "kept", 3))
+	s.read(0, 2, keyValue("a", "first", 2))
+	violation, ok := errors.AsType[*Violation](check(t, s.history()))
+	require.True(t, ok)
+	require.Equal(t, Linearizability, violation.Check)
 }
 
 func TestASkippedOrTimedOutCheckIsNeitherAPassNorAViolation(t *testing.T) {
@@ -138,7 +164,7 @@ func (s *script) history() History {
 
 // persisted returns the rebuilt list, with each put as KEY=VALUE.
 func (s *script) persisted(t *testing.T) []string {
-	requests, err := persistedRequests(s.history().Clients)
+	requests, _, err := rebuild(s.history().Clients)
 	require.NoError(t, err)
 	var puts []string
 	for _, request := range requests {

@@ -3,6 +3,7 @@ package history
 import (
 	"fmt"
 	"math"
+	"reflect"
 	"slices"
 
 	"github.com/anishathalye/porcupine"
@@ -21,7 +22,8 @@ type timeline struct {
 	previous *timeline
 }
 
-// persistedRequests rebuilds the list of the requests that took effect, in the order of their revisions.
+// rebuild returns the list of the requests that took effect, in the order of their revisions, and the history settled
+// by that list.
 //
 // The suite reads this list from etcd's WAL, and skips two of its checks without it. Here it follows from the history
 // alone, revision by revision. A revision belongs to the answered write that carries it. If there is none, any
@@ -34,7 +36,7 @@ type timeline struct {
 // The timelines that contradict the fewest responses and events survive. A contradiction is no error here, because
 // the suite's checks judge the history against the result. A revision that no request can have created is an error,
 // and so is one that two have created. The list then ends before that revision.
-func persistedRequests(clients []report.ClientReport) ([]model.EtcdRequest, error) {
+func rebuild(clients []report.ClientReport) (persisted []model.EtcdRequest, settled []report.ClientReport, err error) {
 	calls := calls(clients)
 	var grants, compactions []model.EtcdRequest
 	var unanswered []*call
@@ -44,15 +46,16 @@ func persistedRequests(clients []report.ClientReport) ([]model.EtcdRequest, erro
 			grants = append(grants, call.request)
 		case !call.isAnswered() && kind == model.Compact:
 			compactions = append(compactions, call.request)
-		case !call.isAnswered() && !call.request.IsRead():
+		case call.isUnansweredWrite():
 			unanswered = append(unanswered, call)
 		}
 	}
 
-	found, err := findTimeline(initialState(clients, grants), collectEvidence(calls, clients), unanswered)
+	revisions := collectEvidence(calls, clients)
+	found, err := findTimeline(initialState(clients, grants), revisions, unanswered)
 	// Grants create no revision, so they can come first. The suite takes an unanswered compaction that is not listed for
 	// one that never happened. At the end of the list, the suite considers both outcomes, at any time after it was sent.
-	return slices.Concat(grants, found.requests(), compactions), err
+	return slices.Concat(grants, found.requests(), compactions), settle(clients, found, revisions), err
 }
 
 func findTimeline(initial model.EtcdState, revisions []*evidence, unanswered []*call) (*timeline, error) {
@@ -113,7 +116,9 @@ func (t *timeline) candidates(seen *evidence, unanswered []*call) []*call {
 	}
 	candidates := slices.Clone(seen.revokes)
 	for _, write := range unanswered {
-		if write.sentAt < seen.existedAt && !t.contains(write) {
+		// Equal requests, such as two deletes of one key, can stand in for each other, so the first is enough.
+		isEqual := func(other *call) bool { return reflect.DeepEqual(other.request, write.request) }
+		if write.sentAt < seen.existedAt && !t.contains(write) && !slices.ContainsFunc(candidates, isEqual) {
 			candidates = append(candidates, write)
 		}
 	}
