@@ -152,11 +152,11 @@ func (c *Cluster) Others(excluded ...*Member) []*Member {
 	})
 }
 
-// Endpoints returns the members' client URLs.
+// Endpoints returns a URL for the clients of each member.
 func (c *Cluster) Endpoints() []string {
 	var endpoints []string
 	for _, member := range c.Members {
-		endpoints = append(endpoints, member.clientURL())
+		endpoints = append(endpoints, member.endpoint)
 	}
 	return endpoints
 }

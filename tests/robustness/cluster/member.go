@@ -19,9 +19,10 @@ import (
 
 // Each member has these ports plus its index.
 const (
-	firstClientPort = 20000
-	firstPeerPort   = 21000
-	firstRelayPort  = 22000
+	firstClientPort   = 20000
+	firstPeerPort     = 21000
+	firstRelayPort    = 22000
+	firstEndpointPort = 23000
 )
 
 // Member is one server with its data directory. It outlives restarts of its process.
@@ -36,6 +37,7 @@ type Member struct {
 
 	cluster        *Cluster
 	index          int
+	endpoint       string
 	bootstrapFlags []string
 	// process is nil while the member is down.
 	process *process
@@ -57,12 +59,15 @@ func newMember(cluster *Cluster, index int, program string) (*Member, error) {
 		cluster: cluster,
 		index:   index,
 	}
+	var err error
+	if member.endpoint, err = member.openEndpoint(); err != nil {
+		return nil, err
+	}
 	// gRPC's default backoff would add seconds to every restart.
 	reconnect := grpc.ConnectParams{
 		Backoff:           backoff.Config{BaseDelay: retryInterval, MaxDelay: retryInterval},
 		MinConnectTimeout: attemptTimeout,
 	}
-	var err error
 	member.Client, err = clientv3.New(clientv3.Config{
 		Endpoints:   []string{member.clientURL()},
 		Logger:      zap.NewNop(),
@@ -168,7 +173,7 @@ func (m *Member) flags() []string {
 }
 
 func (m *Member) clientURL() string {
-	return "http://" + loopback(firstClientPort+m.index)
+	return "http://" + m.clientAddress()
 }
 
 // peerURL returns the URL that the other members call, which is that of the relay.
@@ -181,6 +186,10 @@ func (m *Member) peerScheme() string {
 		return "https://"
 	}
 	return "http://"
+}
+
+func (m *Member) clientAddress() string {
+	return loopback(firstClientPort + m.index)
 }
 
 func (m *Member) peerAddress() string {
