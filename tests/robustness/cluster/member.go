@@ -13,6 +13,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+	"golang.org/x/sys/unix"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 )
@@ -135,9 +136,14 @@ func (m *Member) Stop() error {
 	}
 }
 
-// Pause freezes the member's process with SIGSTOP.
+// Pause freezes the member's process with SIGSTOP, and returns when all its threads have stopped.
 func (m *Member) Pause() {
 	m.signal(syscall.SIGSTOP)
+	// WNOWAIT leaves an exit to the goroutine that waits for it.
+	const stoppedOrExited = unix.WSTOPPED | unix.WEXITED | unix.WNOWAIT
+	for unix.Waitid(unix.P_PID, m.process.command.Process.Pid, nil, stoppedOrExited, nil) == unix.EINTR {
+		continue
+	}
 	m.process.isPaused = true
 }
 

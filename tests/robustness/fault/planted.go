@@ -16,7 +16,7 @@ import (
 // should. They act from outside the server, and so work on etcd too.
 var (
 	StaleRead        = Fault{Name: "stale-read", Inject: plantStaleReads}
-	DroppedEvent     = Fault{Name: "dropped-event", Inject: plantDroppedEvent}
+	DroppedEvent     = Fault{Name: "dropped-event", Inject: plantDroppedEvents}
 	RevertedDisk     = Fault{Name: "reverted-disk", Inject: on(anyMember, revertDisk)}
 	WrongOldRevision = Fault{Name: "wrong-old-revision", Inject: plantWrongOldRevisions}
 	WrongHash        = Fault{Name: "wrong-hash", Inject: plantWrongHash}
@@ -33,37 +33,45 @@ func plantStaleReads(t *Target, ctx context.Context) error {
 	return t.AwaitRevisions(ctx, 100)
 }
 
-// plantDroppedEvent drops one response of one watch. A loss shows only if the watch receives a later event, so the
-// victim is one of the watches that last for the whole run. They are the only ones that ask for no previous values.
-func plantDroppedEvent(t *Target, ctx context.Context) error {
-	var hasDropped atomic.Bool
+// plantDroppedEvents drops a few responses of watches. A loss shows only if the watch receives a later event, so it
+// aims at the watches that last for the whole run. Those are the ones that ask for no previous values.
+func plantDroppedEvents(t *Target, ctx context.Context) error {
+	const dropsMax = 3
+	var candidateCount atomic.Int64
 	t.Proxy.Intercept(func(message proto.Message) action {
 		response, ok := message.(*etcdserverpb.WatchResponse)
 		if !ok || len(response.Events) == 0 {
 			return pass
 		}
-		if event := response.Events[0]; event.Kv.Version > 1 && event.PrevKv == nil && !hasDropped.Swap(true) {
+		if event := response.Events[0]; event.Kv.Version > 1 && event.PrevKv == nil && candidateCount.Add(1) <= dropsMax {
 			return drop
 		}
 		return pass
 	})
-	return cluster.Retry(ctx, "drop an event", func(context.Context) error {
-		if !hasDropped.Load() {
-			return errors.New("no watch has received one")
+	return cluster.Retry(ctx, "drop events", func(context.Context) error {
+		if candidateCount.Load() < dropsMax {
+			return errors.New("the watches have received too few")
 		}
 		return nil
 	})
 }
 
-// plantWrongOldRevisions makes members answer reads at an old revision from their newest one.
+// plantWrongOldRevisions makes members answer reads at an old revision from the revision before it. It spares reads at
+// a revision that may still be the newest, because the check of linearizability would catch those first.
 func plantWrongOldRevisions(t *Target, ctx context.Context) error {
+	var seenRevision atomic.Int64
 	t.Proxy.Intercept(func(message proto.Message) action {
-		if request, ok := message.(*etcdserverpb.RangeRequest); ok {
-			request.Revision = 0
+		switch message := message.(type) {
+		case *etcdserverpb.RangeResponse:
+			seenRevision.Store(message.Header.Revision)
+		case *etcdserverpb.RangeRequest:
+			if 1 < message.Revision && message.Revision < seenRevision.Load() {
+				message.Revision--
+			}
 		}
 		return pass
 	})
-	return t.AwaitRevisions(ctx, 100)
+	return t.AwaitRevisions(ctx, 200)
 }
 
 // plantWrongHash flips a bit in the hashes that the last member reports.
