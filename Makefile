@@ -169,10 +169,16 @@ console: ## Clicks through the console in a real browser (fetches Debian's Chrom
 
 ##@ Long tests with faults
 
-.PHONY: proof kill-test power-test members wipes snapshot-kills outside planted watch-faults watch-zero readers fuzz
+.PHONY: proof robustness kill-test power-test members wipes snapshot-kills outside planted watch-faults watch-zero readers fuzz
 
-proof: ## Runs seeds, scripts, kills, losses of power, wipes, upgrades and semver on one build, with a line for each.
+proof: ## Runs seeds, scripts, kills, losses of power, wipes, robustness, upgrades and semver on one build, with a line for each.
 	tests/proof
+
+robustness: N =
+robustness: ## Runs etcd's robustness suite N times (N=8 SEED=1 JOBS=1; SHAPE=five FAULT=partition; ETCD=3.7.4; ARGS=-self-test).
+	$(if $(KVORUM_DIR)$(ETCD),,$(TEST_PROGRAMS))
+	$(strip tests/robustness/run $(N:%=-runs %) $(SEED:%=-seed %) $(JOBS:%=-jobs %) $(SHAPE:%=-shape %) $(FAULT:%=-fault %) \
+		$(if $(ETCD),-etcd) $(KVORUM_DIR:%=-programs %) $(KVORUM_RELEASED:%=-release %) $(ARGS))
 
 kill-test: ## Kills and restarts members N times under load (N=1000).
 	$(CARGO) build --release
