@@ -171,7 +171,9 @@ type guardedTraffic struct {
 	onStaleStatus func()
 }
 
-func (g guardedTraffic) RunCompactLoop(ctx context.Context, compactor *client.RecordingClient, param traffic.RunCompactLoopParam) {
+func (g guardedTraffic) RunCompactLoop(
+	ctx context.Context, compactor *client.RecordingClient, param traffic.RunCompactLoopParam,
+) {
 	for g.compactUntilStaleStatus(ctx, compactor, param) {
 		log.Print("Status shows a revision below the last compaction")
 		g.onStaleStatus()

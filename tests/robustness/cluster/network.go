@@ -44,11 +44,10 @@ type Network struct {
 	mutex  sync.Mutex
 	healed *sync.Cond
 	// processes maps a process id to its member.
-	processes   map[int]*Member
-	latencies   map[Link]time.Duration
-	impairments map[Link]Impairment
-	// impairedCount counts the chunks that have met an impairment since the last Heal.
-	impairedCount int
+	processes          map[int]*Member
+	latencies          map[Link]time.Duration
+	impairments        map[Link]Impairment
+	hasImpairedTraffic bool
 }
 
 // chunk is the result of one read from a connection.
@@ -88,16 +87,21 @@ func (n *Network) Impair(left, right []*Member, impairment Impairment) {
 	}
 }
 
-// Heal removes all impairments, and returns the number of chunks that they have affected.
-func (n *Network) Heal() int {
+// HasImpairedTraffic reports whether a member has sent anything on an impaired link since the last Heal.
+func (n *Network) HasImpairedTraffic() bool {
+	n.mutex.Lock()
+	defer n.mutex.Unlock()
+	return n.hasImpairedTraffic
+}
+
+// Heal removes all impairments.
+func (n *Network) Heal() {
 	log.Print("healing all links")
 	n.mutex.Lock()
 	defer n.mutex.Unlock()
 	clear(n.impairments)
 	n.healed.Broadcast()
-	count := n.impairedCount
-	n.impairedCount = 0
-	return count
+	n.hasImpairedTraffic = false
 }
 
 // startProcess starts a member's process, and records its id before a relay can look for it.
@@ -189,7 +193,7 @@ func (n *Network) fate(link Link) (delay time.Duration, isLost bool) {
 	defer n.mutex.Unlock()
 	impairment, isImpaired := n.impairments[link]
 	if isImpaired {
-		n.impairedCount++
+		n.hasImpairedTraffic = true
 	}
 	return n.latencies[link] + impairment.Delay, rand.IntN(100) < impairment.LossPercent
 }

@@ -26,7 +26,7 @@ func forceSnapshot(t *Target, ctx context.Context, member *cluster.Member) error
 			return err
 		}
 	}
-	if err := t.heal(); err != nil {
+	if err := t.heal(ctx); err != nil {
 		return err
 	}
 	return member.AwaitMetric(ctx, "etcd_network_snapshot_receive_success")
