@@ -26,6 +26,11 @@ def source_time():
     return int(given)
 
 
+def repository_url() -> str:
+    """The address of the project's repository, from REPOSITORY_URL. If it is empty, the packages name no repository."""
+    return os.environ.get("REPOSITORY_URL", "").rstrip("/")
+
+
 def gzipped(content):
     return gzip.compress(content, 9, mtime=0)
 

@@ -12,6 +12,10 @@ permissions:
 
 concurrency: release-${{ github.ref }}
 
+env:
+  # The sources name no repository. The packages and the release notes take its address from this variable.
+  REPOSITORY_URL: ${{ github.server_url }}/${{ github.repository }}
+
 defaults:
   run:
     shell: bash
@@ -101,8 +105,9 @@ jobs:
         run: |
           # It stays a draft until it has all files. An earlier attempt may have left one.
           if ! gh release view "$TAG" > /dev/null; then
-              pages=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$TAG
-              options=(--notes "[Changes]($pages/CHANGELOG.md). [Verify the files]($pages/docs/start/install.md#verify-a-release).")
+              pages=$REPOSITORY_URL/blob/$TAG
+              verify="[Verify the files]($pages/docs/start/install.md#verify-a-release) with \`REPOSITORY_URL=$REPOSITORY_URL\`"
+              options=(--notes "[Changes]($pages/CHANGELOG.md). $verify.")
               [[ $TAG != *-* ]] || options+=(--prerelease)
               gh release create "$TAG" --draft --verify-tag --title "kvorum ${TAG#v}" "${options[@]}"
           fi

@@ -5,5 +5,4 @@ type: application
 version: 0.5.0
 appVersion: 0.5.0
 kubeVersion: ">=1.26.0-0"
-home: https://github.com/kvorum/kvorum
 keywords: [etcd, key-value, raft]
