@@ -19,9 +19,14 @@ def documented(heading: str) -> str:
     return str(re.findall(rf"^#+ {heading}\n.*?^```yaml\n(.*?)^```", PAGE.read_text(), re.MULTILINE | re.DOTALL)[0])
 
 
-def released(folder: Path) -> Path:
+def last_release() -> str:
+    """The commit of the last release."""
+    return subprocess.check_output([ROOT / "tests/upgrade/release", "--list"], text=True).split()[-1]
+
+
+def released(folder: Path, commit: str = RELEASED_COMMIT) -> Path:
     folder.mkdir(parents=True)
-    archive = subprocess.check_output(["git", "-C", ROOT, "archive", f"{RELEASED_COMMIT}:packaging/helm"])
+    archive = subprocess.check_output(["git", "-C", ROOT, "archive", f"{commit}:packaging/helm"])
     subprocess.run(["tar", "-x", "-C", folder], input=archive, check=True)
     return folder
 

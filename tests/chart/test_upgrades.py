@@ -1,4 +1,4 @@
-"""Releases of 0.3.0 upgrade with their values, also where Helm cannot see the cluster."""
+"""Releases of 0.3.0 and of the last version upgrade with their values, also where Helm cannot see the cluster."""
 
 import json
 import shutil
@@ -36,6 +36,12 @@ class Upgrades(Case):
             with self.subTest(settings):
                 self.assert_compatible(Manifest(*settings, chart=old), Manifest(*settings))
         self.assert_compatible(Manifest(PLAIN, chart=old, release="a" * 50), Manifest(PLAIN, release="a" * 50))
+
+    def test_names_volumes_flags_and_placement_of_the_last_version_stay(self) -> None:
+        old = charts.released(self.folder / "old", charts.last_release())
+        for settings in ([PLAIN], [PLAIN, FULL], [PLAIN, "replicas=2,witness.url=s3://a,sharedNodes=forbid"]):
+            with self.subTest(settings):
+                self.assert_compatible(Manifest(*settings, chart=old), Manifest(*settings))
 
     def test_a_release_under_an_alias_keeps_its_names(self) -> None:
         charts.released(self.folder / "old/charts/kvorum")
