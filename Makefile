@@ -51,7 +51,8 @@ doc:
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps --locked
 
 book: ## Builds docs/ into target/book, and checks its links (needs micromamba).
-	mdbook=$$(.ci/fetch-tool mdbook) && $$mdbook build
+	mdbook=$$(.ci/fetch-tool mdbook) && \
+		$(if $(REPOSITORY_URL),MDBOOK_OUTPUT__HTML__GIT_REPOSITORY_URL='$(REPOSITORY_URL:%/=%)') $$mdbook build
 	.ci/book-links check docs target/book
 
 reference: ## Generates the pages on flags, commands, metrics and log lines from the code.
