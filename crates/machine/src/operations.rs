@@ -8,10 +8,14 @@ pub fn is_read_only(request: &TxnRequest) -> bool {
     all_ranges(request, |_| true)
 }
 
-/// True when a read-only transaction may be answered from this member's current state without a read barrier. As in
-/// etcd, this includes a transaction without operations, whatever it compares.
+/// True when the client has asked for a read without a read barrier: the transaction has ranges, and all of them are
+/// `serializable`.
+///
+/// A transaction that only compares has no way to ask for that, so it is linearizable. etcd answers it from the member's own
+/// state, where it may confirm a lock that has been revoked.
 pub fn is_serializable(request: &TxnRequest) -> bool {
-    all_ranges(request, |range| range.serializable)
+    let has_operations = !request.success.is_empty() || !request.failure.is_empty();
+    has_operations && all_ranges(request, |range| range.serializable)
 }
 
 /// All operations in both branches of a transaction. Nested transactions are replaced by their own operations.

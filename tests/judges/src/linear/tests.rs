@@ -141,6 +141,25 @@ fn a_lost_write_a_read_of_nothing_written_and_a_gap_are_refused() {
 }
 
 #[test]
+fn a_transaction_that_only_compares_must_see_acknowledged_writes() {
+    use kvorum_proto::api::etcdserverpb::compare::{CompareTarget, TargetUnion};
+    use kvorum_proto::api::etcdserverpb::{Compare, TxnResponse};
+    let is_missing = Compare {
+        key: bytes("a"),
+        target: CompareTarget::Create.into(),
+        target_union: Some(TargetUnion::CreateRevision(0)),
+        ..Compare::default()
+    };
+    let after_a_put = |succeeded, revision| {
+        let request = TxnRequest { compare: vec![is_missing.clone()], ..TxnRequest::default() };
+        let response = TxnResponse { header: header(revision), succeeded, responses: Vec::new() };
+        vec![put((1, 2), "a", "1", 2), op((3, 4), Input::Txn(request), Output::Txn(response))]
+    };
+    assert_good(after_a_put(false, 2));
+    assert_eq!(refused(after_a_put(true, 1)).0, Rule::NeverBack);
+}
+
+#[test]
 fn half_of_a_transaction_is_refused() {
     use kvorum_proto::api::etcdserverpb::request_op::Request;
     use kvorum_proto::api::etcdserverpb::{RequestOp, ResponseOp, TxnResponse, response_op};

@@ -202,13 +202,16 @@ impl<'a> Tx<'a> {
     }
 }
 
-/// True for serializable requests, which a member answers from its own state, however old.
+/// True for serializable requests, which a member answers from its own state, however old. A transaction that only
+/// compares is not among them.
 pub fn is_local(input: &Input) -> bool {
     match input {
         Input::Range(range) => range.serializable,
         Input::Txn(txn) => {
-            let mut all = requests(&txn.success).chain(requests(&txn.failure));
-            all.all(|step| matches!(step, Request::RequestRange(range) if range.serializable))
+            let mut all = requests(&txn.success).chain(requests(&txn.failure)).peekable();
+            all.peek().is_some()
+                && all
+                    .all(|step| matches!(step, Request::RequestRange(range) if range.serializable))
         }
         _ => false,
     }

@@ -96,10 +96,6 @@ async fn serializable_requests_are_answered_without_a_leader() {
     assert_eq!(read_on(stream, Duration::ZERO).await, (1, Ok(())));
     let reading = always(vec![range_op(serializable)]);
     assert_eq!(values(range_reply(&endpoint.txn(reading).await.unwrap(), 0)), ["1"]);
-    // As in etcd, a transaction of comparisons alone counts as serializable.
-    let union = TargetUnion::Version(1);
-    let comparing = whether(vec![compare("a", CompareResult::Equal, union)]);
-    assert!(endpoint.txn(comparing).await.unwrap().succeeded);
 }
 
 type Stream = Streaming<kvorum_proto::api::etcdserverpb::RangeStreamResponse>;
