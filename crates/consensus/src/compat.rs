@@ -100,6 +100,12 @@ impl<E: Environment> Member<E> {
         .await
     }
 
+    /// Takes a read barrier, and ignores its failure.
+    #[deprecated(note = "use `read_barrier` or `read_barrier_within`")]
+    pub async fn wait_for_early_commits(&self) {
+        let _ = self.read_barrier().await;
+    }
+
     /// The former name of [`Member::abort_backups`].
     #[deprecated(note = "use `abort_backups`")]
     pub fn give_up_backups(&self) -> bool {

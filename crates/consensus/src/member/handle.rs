@@ -147,19 +147,16 @@ impl<E: Environment> Member<E> {
         self.inner.reads.barrier().await
     }
 
-    /// On a leader, waits for the writes that followers may have acknowledged before it has applied them. Unlike
-    /// [`Member::read_barrier`] it needs no quorum and promises nothing: it waits a heartbeat interval for the commit, and an
-    /// election timeout for the applier.
-    pub async fn wait_for_early_commits(&self) {
-        let raft = &self.inner.raft;
-        if let Some(entry) = raft.uncommitted_report() {
-            raft.is_committed_soon(entry).await;
+    /// Like [`Member::read_barrier`], but fails with [`ReadBarrierError::Timeout`] unless a quorum confirms the leader within
+    /// `quorum_wait`. The time that this member then needs to apply the writes does not count, so a caller can tell a lost
+    /// quorum from a member that lags. May be called on any runtime.
+    pub async fn read_barrier_within(&self, quorum_wait: Duration) -> Result<(), ReadBarrierError> {
+        if self.inner.raft.sole_member.decides_alone() {
+            return self.read_barrier().await;
         }
-        if let Some(committed) = raft.leading_term().and(raft.log.committed()) {
-            // After an error the caller goes on with the state that there is.
-            let applied = Box::pin(self.applied_up_to(committed.index));
-            drop(E::timeout(raft.election_timeout(), applied).await);
-        }
+        let confirmed = E::timeout(quorum_wait, Box::pin(self.inner.reads.index())).await;
+        let read = confirmed.map_err(|_| ReadBarrierError::Timeout)??;
+        self.applied_up_to(read.index).await
     }
 
     /// Waits until this member has caught up with its cluster after its start, which means it has applied everything

@@ -33,6 +33,8 @@ pub(crate) struct WaitingRead {
 enum Waiter {
     /// A client of this member: answered when the index is applied here.
     Client(oneshot::Sender<Result<(), ReadBarrierError>>),
+    /// A client of this member that waits for the applier itself: gets the index.
+    Index(oneshot::Sender<Result<Position, ReadBarrierError>>),
     /// A follower: gets the index, or no answer if this member cannot confirm one.
     Follower(oneshot::Sender<Position>),
 }
@@ -94,6 +96,13 @@ impl Reads {
         let (answer, served) = oneshot::channel();
         self.push(Waiter::Client(answer))?;
         served.await.unwrap_or(Err(ReadBarrierError::Stopped))
+    }
+
+    /// Waits for the first half of a barrier: the index that must be applied before a read may be served here.
+    pub(crate) async fn index(&self) -> Result<Position, ReadBarrierError> {
+        let (answer, confirmed) = oneshot::channel();
+        self.push(Waiter::Index(answer))?;
+        confirmed.await.unwrap_or(Err(ReadBarrierError::Stopped))
     }
 
     /// Waits for the index that a follower's reads must wait for. None if this member cannot confirm one.
@@ -166,6 +175,10 @@ impl Reads {
                 Waiter::Follower(answer) => {
                     queue.count -= 1;
                     let _ = answer.send(read);
+                }
+                Waiter::Index(answer) => {
+                    queue.count -= 1;
+                    let _ = answer.send(Ok(read));
                 }
                 Waiter::Client(_) => served.push(waiting),
             }
@@ -258,8 +271,11 @@ fn take_expired(reads: &mut Vec<WaitingRead>, before: Duration) -> Vec<WaitingRe
 fn serve(reads: Vec<WaitingRead>, result: Result<(), ReadBarrierError>) {
     for read in reads {
         // Followers get no answer, and clients that went away need none.
-        if let Waiter::Client(answer) = read.waiter {
-            let _ = answer.send(result);
+        match (read.waiter, result) {
+            (Waiter::Client(answer), result) => _ = answer.send(result),
+            (Waiter::Index(answer), Err(error)) => _ = answer.send(Err(error)),
+            (Waiter::Index(_), Ok(())) => unreachable!("an index is sent when it is confirmed"),
+            (Waiter::Follower(_), _) => {}
         }
     }
 }

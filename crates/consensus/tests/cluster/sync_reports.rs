@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use kvorum_consensus::Channel;
+use kvorum_consensus::{Channel, ReadBarrierError};
 use kvorum_proto::peer;
 use kvorum_proto::peer::message::Body;
 use kvorum_types::{LeaseId, MemberId};
@@ -328,7 +328,7 @@ fn a_lease_survives_while_its_keep_alives_wait_for_a_reported_entry() {
 }
 
 #[test]
-fn a_leader_can_wait_for_a_put_that_a_follower_has_answered() {
+fn a_barrier_with_a_time_limit_fails_or_covers_a_put_that_a_follower_has_answered() {
     simulate(|| async {
         let cluster = start(3).await;
         let [leader, follower, other] = roles(&cluster).await;
@@ -338,11 +338,11 @@ fn a_leader_can_wait_for_a_put_that_a_follower_has_answered() {
         cluster.network.hold(follower.id, leader.id);
         syncs.open();
         put.await.expect("no panic").expect("a put");
-        // Without an answer it does not wait for long.
-        timeout(WHILE, leader.member.wait_for_early_commits()).await.expect("it ends");
+        let unconfirmed = timeout(2 * WHILE, leader.member.read_barrier_within(WHILE)).await;
+        assert_eq!(unconfirmed.expect("it ends"), Err(ReadBarrierError::Timeout));
         assert_eq!(leader.get_here("new"), None);
         cluster.network.heal();
-        leader.member.wait_for_early_commits().await;
+        leader.member.read_barrier_within(WHILE).await.expect("a barrier");
         assert_eq!(leader.get_here("new").as_deref(), Some("value"));
         cluster.stop().await;
     });
@@ -453,7 +453,7 @@ fn a_lease_survives_if_its_blocked_keep_alive_was_an_election_timeout_early() {
 }
 
 #[test]
-fn a_leader_can_wait_for_a_put_that_it_has_committed_and_not_applied() {
+fn the_time_limit_of_a_barrier_does_not_count_the_wait_for_the_applier() {
     simulate(|| async {
         let cluster = start(3).await;
         let [leader, follower, _] = roles(&cluster).await;
@@ -462,10 +462,10 @@ fn a_leader_can_wait_for_a_put_that_it_has_committed_and_not_applied() {
         pause().await;
         let member = leader.member.clone();
         let read = spawn(async move {
-            member.wait_for_early_commits().await;
+            member.read_barrier_within(WHILE).await.expect("a barrier");
             get_here(&member, "new")
         });
-        pause().await;
+        sleep(2 * WHILE).await;
         leader.applier.open();
         assert_eq!(read.await.expect("no panic").as_deref(), Some("value"));
         cluster.stop().await;
