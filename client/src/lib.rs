@@ -198,6 +198,7 @@ pub mod retry;
 mod roles;
 mod snapshot;
 mod snapshot_base;
+mod snapshot_format;
 mod space;
 mod streaming;
 #[cfg(feature = "times")]
@@ -226,8 +227,9 @@ pub use lease::KeepAlive;
 pub use pages::Pages;
 pub use permission::{Access, Permission};
 pub use range::{EVERY_KEY_AFTER, prefix_end};
-pub use snapshot::{Snapshot, SnapshotFormat, SnapshotPiece};
+pub use snapshot::{Snapshot, SnapshotPiece};
 pub use snapshot_base::{SnapshotBase, SnapshotBaseError};
+pub use snapshot_format::SnapshotFormat;
 pub use tls::TlsConfig;
 pub use typed::Typed;
 pub use watch::{UpdateKind, Watch, WatchOptions, WatchUpdate};

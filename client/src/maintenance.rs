@@ -16,6 +16,9 @@ use crate::retry::Class;
 /// The header of a status response that has the member's version of kvorum.
 const VERSION_HEADER: &str = "kvorum-version";
 
+/// The header of a snapshot or a hash that a member has made without a quorum.
+const MAY_BE_STALE_HEADER: &str = "kvorum-may-be-stale";
+
 /// Status and maintenance of members.
 ///
 /// ```no_run
@@ -75,6 +78,20 @@ impl Client {
         let request = HashKvRequest { revision };
         self.unary(Class::Repeatable, MaintenanceClient::new, MaintenanceClient::hash_kv, request)
             .await
+    }
+
+    /// Like [`Client::hash_kv`]. Also returns true if the member had no quorum, so that the hash may lack acknowledged writes.
+    /// etcd, and kvorum before 0.5.0, do not tell.
+    pub async fn hash_kv_with_staleness(
+        &self,
+        revision: i64,
+    ) -> Result<(HashKvResponse, bool), Error> {
+        self.call(Class::Repeatable, HashKvRequest { revision }, |channel, request| async move {
+            let response = MaintenanceClient::new(channel).hash_kv(request).await?;
+            let may_be_stale = may_be_stale(&response);
+            Ok(response.map(|hash| (hash, may_be_stale)))
+        })
+        .await
     }
 
     /// Lists the active alarms of all members.
@@ -152,4 +169,9 @@ impl Client {
         let request = DowngradeRequest { action: action.into(), version: version.into() };
         self.unary(Class::Once, MaintenanceClient::new, MaintenanceClient::downgrade, request).await
     }
+}
+
+/// True if the member says that it has answered without a quorum.
+pub(crate) fn may_be_stale<T>(response: &tonic::Response<T>) -> bool {
+    response.metadata().get(MAY_BE_STALE_HEADER).is_some_and(|value| value == "true")
 }

@@ -8,34 +8,17 @@ use kvorum_proto::api::etcdserverpb::{SnapshotRequest, SnapshotResponse};
 use sha2::{Digest, Sha256};
 use tokio::time::{Instant, timeout_at};
 use tonic::metadata::MetadataValue;
-use tonic::{Status, Streaming};
+use tonic::{Response, Status, Streaming};
 
 use crate::client::Client;
 use crate::error::{Error, was_never_sent};
+use crate::maintenance::may_be_stale;
 use crate::retry::asks_for_new_token;
 use crate::snapshot_base::{ALIGN_BYTES, DIGEST_BYTES, SnapshotBase};
+use crate::snapshot_format::{BEGINNING_BYTES, SnapshotFormat, format_of};
 
 /// The header that tells the server which format is wanted.
 const FORMAT: &str = "kvorum-snapshot-format";
-
-/// Format of a backup.
-#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub enum SnapshotFormat {
-    /// The server's own.
-    #[default]
-    Kvorum,
-    /// That of etcd, which `etcdutl snapshot restore` takes.
-    Etcd,
-}
-
-impl SnapshotFormat {
-    fn name(self) -> &'static str {
-        match self {
-            SnapshotFormat::Kvorum => "kvorum",
-            SnapshotFormat::Etcd => "etcd",
-        }
-    }
-}
 
 /// Backups.
 ///
@@ -64,12 +47,15 @@ impl SnapshotFormat {
 impl Client {
     /// Starts a backup at the first endpoint that answers. Call through [`Client::at`] to choose the member. The client's
     /// timeout covers connecting, but not the transfer: the first piece may take a while, and a large state takes long.
+    ///
+    /// The backup is in the server's own format, so this also works with an etcd. [`Snapshot::format`] tells which has arrived.
     pub async fn snapshot(&self) -> Result<Snapshot, Error> {
-        self.snapshot_in(SnapshotFormat::Kvorum).await
+        let snapshot = self.snapshot_in(SnapshotFormat::Kvorum).await?;
+        Ok(Snapshot { required_format: None, ..snapshot })
     }
 
-    /// Starts a backup in the given format, like [`Client::snapshot`]. A server that lacks the format, as etcd's do, sends
-    /// its own.
+    /// Starts a backup in the given format, like [`Client::snapshot`]. If another format arrives, [`Snapshot::next`] fails with
+    /// `FailedPrecondition`. That happens if the server lacks the format, or a proxy drops the header that names it.
     pub async fn snapshot_in(&self, format: SnapshotFormat) -> Result<Snapshot, Error> {
         self.open_snapshot(Wanted::Full(format)).await
     }
@@ -100,12 +86,12 @@ impl Client {
                     let format = MetadataValue::from_static(format.name());
                     request.metadata_mut().insert(FORMAT, format);
                     let opened = MaintenanceClient::new(channel).snapshot(request).await;
-                    opened.map(|opened| Pieces::Full(opened.into_inner()))
+                    opened.map(|opened| opened.map(Pieces::Full))
                 }
                 Wanted::Increment(request) => {
                     let request = self.request_without_end(request.clone(), token);
                     let opened = BackupClient::new(channel).increment(request).await;
-                    opened.map(|opened| Pieces::Increment(opened.into_inner()))
+                    opened.map(|opened| opened.map(Pieces::Increment))
                 }
             }
         };
@@ -119,9 +105,14 @@ impl Client {
         if is_lost {
             self.connections.lost(&connection).await;
         }
+        let response: Response<Pieces> = opened?;
         Ok(Snapshot {
             endpoint,
-            pieces: opened?,
+            may_be_stale: may_be_stale(&response),
+            required_format: Some(wanted.format()),
+            pieces: response.into_inner(),
+            beginning: Vec::new(),
+            revision: None,
             digest: Sha256::new(),
             held: BytesMut::new(),
             received_bytes: 0,
@@ -135,6 +126,15 @@ enum Wanted {
     Increment(IncrementRequest),
 }
 
+impl Wanted {
+    fn format(&self) -> SnapshotFormat {
+        match self {
+            Wanted::Full(format) => *format,
+            Wanted::Increment(_) => SnapshotFormat::Kvorum,
+        }
+    }
+}
+
 /// The messages of a backup.
 enum Pieces {
     Full(Streaming<SnapshotResponse>),
@@ -142,17 +142,16 @@ enum Pieces {
 }
 
 impl Pieces {
-    async fn next(&mut self) -> Result<Option<SnapshotPiece>, Status> {
+    /// The next piece, and the revision in its header.
+    async fn next(&mut self) -> Result<Option<(SnapshotPiece, Option<i64>)>, Status> {
         Ok(match self {
-            Pieces::Full(pieces) => pieces.message().await?.map(|piece| SnapshotPiece {
-                bytes: piece.blob,
-                remaining_bytes: piece.remaining_bytes,
-                version: piece.version,
+            Pieces::Full(pieces) => pieces.message().await?.map(|message| {
+                let SnapshotResponse { header, remaining_bytes, blob: bytes, version } = message;
+                (SnapshotPiece { bytes, remaining_bytes, version }, header.map(|it| it.revision))
             }),
-            Pieces::Increment(pieces) => pieces.message().await?.map(|piece| SnapshotPiece {
-                bytes: piece.blob,
-                remaining_bytes: piece.remaining_bytes,
-                version: piece.version,
+            Pieces::Increment(pieces) => pieces.message().await?.map(|message| {
+                let IncrementResponse { remaining_bytes, blob: bytes, version } = message;
+                (SnapshotPiece { bytes, remaining_bytes, version }, None)
             }),
         })
     }
@@ -164,7 +163,13 @@ impl Pieces {
 /// returned `None`: until then its digest has not been checked.
 pub struct Snapshot {
     endpoint: String,
+    may_be_stale: bool,
+    /// None if the caller takes any format.
+    required_format: Option<SnapshotFormat>,
     pieces: Pieces,
+    /// The first bytes received, which show the format.
+    beginning: Vec<u8>,
+    revision: Option<i64>,
     /// Digest of everything received except `held`.
     digest: Sha256,
     /// The last bytes received, which may be the digest at the end.
@@ -189,11 +194,33 @@ impl Snapshot {
         &self.endpoint
     }
 
+    /// True if the member made the backup without a quorum, so that it may lack acknowledged writes. etcd, and kvorum before
+    /// 0.5.0, do not tell.
+    pub fn may_be_stale(&self) -> bool {
+        self.may_be_stale
+    }
+
+    /// The format that has arrived. None before the first bytes, and for an unknown format.
+    pub fn format(&self) -> Option<SnapshotFormat> {
+        format_of(&self.beginning)
+    }
+
+    /// The revision of a full backup, which kvorum sends with each piece. None before the first piece, and from an etcd.
+    pub fn revision(&self) -> Option<i64> {
+        self.revision
+    }
+
     /// Returns the next piece, or `None` once all pieces have arrived and their digest matches.
     pub async fn next(&mut self) -> Result<Option<SnapshotPiece>, Error> {
-        let Some(piece) = self.pieces.next().await? else {
-            return self.check().map(|()| None);
+        let Some((piece, revision)) = self.pieces.next().await? else {
+            self.check_digest()?;
+            return self.check_format().map(|()| None);
         };
+        self.revision = revision.or(self.revision);
+        self.beginning.extend(piece.bytes.iter().take(BEGINNING_BYTES - self.beginning.len()));
+        if self.beginning.len() == BEGINNING_BYTES {
+            self.check_format()?;
+        }
         self.received_bytes += piece.bytes.len() as u64;
         self.held.extend_from_slice(&piece.bytes);
         let covered = self.held.len().saturating_sub(DIGEST_BYTES);
@@ -201,7 +228,23 @@ impl Snapshot {
         Ok(Some(piece))
     }
 
-    fn check(&mut self) -> Result<(), Error> {
+    fn check_format(&self) -> Result<(), Error> {
+        let arrived = self.format();
+        let Some(required) = self.required_format.filter(|it| Some(*it) != arrived) else {
+            return Ok(());
+        };
+        let arrived = match arrived {
+            Some(SnapshotFormat::Kvorum) => "kvorum's format: the server is kvorum 0.1.0",
+            Some(SnapshotFormat::Etcd) => "etcd's format: the server is an etcd",
+            None => "an unknown format: the server is neither kvorum nor etcd",
+        };
+        let required = required.name();
+        Err(Error::Status(Status::failed_precondition(format!(
+            "asked for a backup in {required}'s format, but received {arrived}, or a proxy has dropped the header {FORMAT}"
+        ))))
+    }
+
+    fn check_digest(&mut self) -> Result<(), Error> {
         let damaged = |what: String| Err(Error::Status(Status::data_loss(what)));
         if self.received_bytes % ALIGN_BYTES != DIGEST_BYTES as u64 {
             return damaged(format!("sha256 checksum not found [bytes: {}]", self.received_bytes));

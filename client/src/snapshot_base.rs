@@ -6,15 +6,12 @@ use bytes::Bytes;
 use kvorum_proto::admin::IncrementRequest;
 use kvorum_types::{ByteCursor, UnexpectedEnd};
 
+use crate::snapshot_format::{MAGIC, SnapshotFormat, format_of};
+
 /// Length of the SHA-256 digest at the end of a backup.
 pub(crate) const DIGEST_BYTES: usize = 32;
 /// Without the digest, the length of a backup is a multiple of this.
 pub(crate) const ALIGN_BYTES: u64 = 512;
-
-const MAGIC: [u8; 8] = *b"kvorumck";
-/// The magic number of a database of etcd, and its place.
-const ETCD_MAGIC: [u8; 4] = 0xED0C_DAED_u32.to_le_bytes();
-const ETCD_MAGIC_OFFSET: usize = 16;
 
 /// The part of the header before the metadata, whose length stands after magic and format version.
 const FIXED_BYTES: usize = 48;
@@ -66,7 +63,7 @@ impl SnapshotBase {
     pub fn read(file: &mut (impl Read + Seek)) -> Result<SnapshotBase, SnapshotBaseError> {
         let bytes = file.seek(SeekFrom::End(0))?;
         let fixed = read_at(file, 0, FIXED_BYTES)?;
-        if fixed.get(ETCD_MAGIC_OFFSET..ETCD_MAGIC_OFFSET + ETCD_MAGIC.len()) == Some(&ETCD_MAGIC) {
+        if format_of(&fixed) == Some(SnapshotFormat::Etcd) {
             return Err(SnapshotBaseError::EtcdFormat);
         }
         if !fixed.starts_with(&MAGIC) {
@@ -138,6 +135,7 @@ mod tests {
     use std::io::Cursor;
 
     use super::*;
+    use crate::snapshot_format::{ETCD_MAGIC, ETCD_MAGIC_OFFSET};
 
     /// A backup with an empty metadata and `chunk_bytes` bytes in place of the chunks.
     fn backup(chunk_bytes: usize) -> Vec<u8> {

@@ -1,8 +1,9 @@
-//! `kvorumctl snapshot save`: the endpoint that it chooses, and a backup on standard output.
+//! `kvorumctl snapshot save`: the endpoint that it chooses, the format that arrives, and a backup on standard output.
 
 use std::process::{Command, Output};
 
-use kvorum_client::api::etcdserverpb::SnapshotResponse;
+use kvorum_client::api::etcdserverpb::{ResponseHeader, SnapshotResponse};
+use prost::Message;
 use sha2::{Digest, Sha256};
 
 use crate::calls::{client, closed_endpoint};
@@ -22,10 +23,35 @@ async fn server(backup: Vec<u8>) -> Server {
     .await
 }
 
+/// A backup that begins with the magic number of a format.
+fn backup_in(format: &str) -> Vec<u8> {
+    let mut state = vec![0; 512];
+    match format {
+        "kvorum" => state[..8].copy_from_slice(b"kvorumck"),
+        _ => state[16..20].copy_from_slice(&0xED0C_DAED_u32.to_le_bytes()),
+    }
+    [&state[..], &Sha256::digest(&state)].concat()
+}
+
+/// A server that sends this format whatever is asked for, in pieces that are shorter than the magic numbers. kvorum puts a
+/// header into each piece, and etcd does not.
+async fn server_of(format: &str, header: Option<ResponseHeader>) -> Server {
+    let backup = backup_in(format);
+    let piece = move |bytes: &[u8]| {
+        let blob = bytes.to_vec().into();
+        SnapshotResponse { header, blob, ..Default::default() }.encode_to_vec().into()
+    };
+    Server::start(move |_, _| Ok(backup.chunks(7).map(piece).collect())).await
+}
+
 async fn save_to_standard_output(endpoints: &str) -> Output {
+    save_with(endpoints, &[]).await
+}
+
+async fn save_with(endpoints: &str, flags: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_kvorumctl"));
     command.current_dir(env!("CARGO_TARGET_TMPDIR"));
-    command.args(["snapshot", "save", "-", "--endpoints", endpoints]);
+    command.args(["snapshot", "save", "-", "--endpoints", endpoints]).args(flags);
     tokio::task::spawn_blocking(move || command.output()).await.unwrap().unwrap()
 }
 
@@ -59,5 +85,34 @@ async fn each_backup_of_a_client_comes_from_the_first_endpoint() {
     let client = client(&[&first, &second]);
     for _ in 0..2 {
         assert_eq!(client.snapshot().await.unwrap().endpoint(), first.endpoint());
+    }
+}
+
+#[tokio::test]
+async fn a_backup_in_another_format_than_the_requested_one_is_a_failure() {
+    for sent in ["etcd", "kvorum"] {
+        let server = server_of(sent, None).await;
+        for requested in ["kvorum", "etcd"] {
+            let output = save_with(&server.endpoint(), &["--format", requested]).await;
+            let said = String::from_utf8(output.stderr).unwrap();
+            if requested == sent {
+                assert_eq!((output.status.code(), output.stdout), (Some(0), backup_in(sent)));
+            } else {
+                assert_eq!(output.status.code(), Some(5), "{said}");
+                assert!(said.contains(&format!("but received {sent}'s format")), "{said}");
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn without_a_requested_format_etcds_is_saved_with_a_warning_if_kvorum_has_sent_it() {
+    let of_kvorum = Some(ResponseHeader { revision: 7, ..Default::default() });
+    for (header, is_warned) in [(None, false), (of_kvorum, true)] {
+        let server = server_of("etcd", header).await;
+        let output = save_to_standard_output(&server.endpoint()).await;
+        assert_eq!((output.status.code(), output.stdout), (Some(0), backup_in("etcd")));
+        let said = String::from_utf8(output.stderr).unwrap();
+        assert_eq!(said.contains("Warning: the backup is in etcd's format"), is_warned, "{said}");
     }
 }

@@ -55,9 +55,16 @@ async fn status(matches: &ArgMatches) -> Result {
 async fn hashkv(matches: &ArgMatches) -> Result {
     let session = Session::open(matches).await?;
     let revision = matches.integer("rev").unwrap_or(0);
-    let hash = async |client: &Client| client.hash_kv(revision).await;
+    let hash = async |client: &Client| client.hash_kv_with_staleness(revision).await;
     let (answers, error) = ask(&session, matches, "hash", hash).await?;
-    session.printer.hashes(&mut output(), &answers)?;
+    let mut hashes = Vec::new();
+    for (endpoint, (hash, may_be_stale)) in answers {
+        if may_be_stale {
+            errln!("Warning: {endpoint} has no quorum, so its hash may lack the latest writes");
+        }
+        hashes.push((endpoint, hash));
+    }
+    session.printer.hashes(&mut output(), &hashes)?;
     error.map_or(Ok(()), |error| Err(error.into()))
 }
 

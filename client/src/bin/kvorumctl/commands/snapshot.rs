@@ -38,6 +38,16 @@ const WRITE_BYTES: u64 = 256 << 10;
 /// Most bytes of a backup between two syncs, so that a slow disk slows the backup down instead of queueing it.
 const SYNC_BYTES: u64 = 8 << 20;
 
+/// The backup that the user has asked for.
+enum Wanted {
+    /// A full backup in kvorum's format from kvorum, and in etcd's format from an etcd.
+    ServersFormat,
+    /// A full backup in this format and no other.
+    Format(SnapshotFormat),
+    /// The changes since an earlier backup.
+    Increment(SnapshotBase),
+}
+
 pub fn command() -> Command {
     // Scripts that call etcdctl hand the file to etcdutl.
     let format = match Program::of_process() {
@@ -51,6 +61,8 @@ pub fn command() -> Command {
             "Stores a backup of one member's state in a file.\n\n\
              The file gets its name once it is complete, verified and synced. Restore it with `kvorum snapshot restore`, \
              or, saved with --format etcd, with `etcdutl snapshot restore`.\n\n\
+             With --format, the command fails if another format arrives, for example because a proxy has dropped the header \
+             that names it.\n\n\
              With --since FILE, only what has changed since the backup FILE is stored, which is itself a full one or was \
              saved with --since. A restore needs all files up to the full backup, so none of them is replaced.\n\n\
              With - as the name, the backup goes to standard output. It is complete only if the exit code is 0.\n\n\
@@ -133,7 +145,12 @@ async fn save(matches: &ArgMatches) -> Result {
     check_target(&path).map_err(|error| Failure::new(INTERRUPTED, error))?;
     let since = since(matches, &path, format)?;
     let session = Session::open_without_quorum(matches).await?;
-    let saving = save_to(&session, &path, format, since.as_ref());
+    let wanted = match since {
+        Some(base) => Wanted::Increment(base),
+        None if is_given || format == SnapshotFormat::Etcd => Wanted::Format(format),
+        None => Wanted::ServersFormat,
+    };
+    let saving = save_to(&session, &path, &wanted);
     // As with etcdctl, there is no time limit unless the user sets one.
     let version = match session.time_limit {
         Some(limit) => {
@@ -210,13 +227,13 @@ fn is_backup(path: &Path) -> bool {
 }
 
 /// Starts a backup, of everything or of what has changed.
-async fn open(
-    session: &Session,
-    format: SnapshotFormat,
-    since: Option<&SnapshotBase>,
-) -> Result<Snapshot> {
-    let Some(base) = since else {
-        return session.client.snapshot_in(format).await.map_err(not_saved);
+async fn open(session: &Session, wanted: &Wanted) -> Result<Snapshot> {
+    let base = match wanted {
+        Wanted::ServersFormat => return session.client.snapshot().await.map_err(not_saved),
+        Wanted::Format(format) => {
+            return session.client.snapshot_in(*format).await.map_err(not_saved);
+        }
+        Wanted::Increment(base) => base,
     };
     session.client.snapshot_since(base).await.map_err(|error| match error {
         Error::Status(status) if status.code() == Code::Unimplemented => Failure::new(
@@ -229,21 +246,16 @@ async fn open(
 }
 
 /// Saves a backup. Returns the storage version that the server reported.
-async fn save_to(
-    session: &Session,
-    path: &Path,
-    format: SnapshotFormat,
-    since: Option<&SnapshotBase>,
-) -> Result<String> {
+async fn save_to(session: &Session, path: &Path, wanted: &Wanted) -> Result<String> {
     if is_standard_output(path) {
         let write = |bytes: &[u8]| Ok(stdout().write_all(bytes)?);
-        let version = receive(session, format, since, write).await?;
+        let version = receive(session, wanted, write).await?;
         stdout().flush()?;
         return Ok(version);
     }
     let mut part = Part::create(path)?;
     let write = |bytes: &[u8]| part.write(bytes).map_err(|error| failed(&part.path, &error));
-    let version = receive(session, format, since, write).await?;
+    let version = receive(session, wanted, write).await?;
     part.keep(path)?;
     Ok(version)
 }
@@ -251,35 +263,43 @@ async fn save_to(
 /// Passes a backup to `write`, and verifies it. Returns the storage version that the server reported.
 async fn receive(
     session: &Session,
-    format: SnapshotFormat,
-    since: Option<&SnapshotBase>,
+    wanted: &Wanted,
     mut write: impl FnMut(&[u8]) -> Result,
 ) -> Result<String> {
-    let mut snapshot = open(session, format, since).await?;
+    let mut snapshot = open(session, wanted).await?;
     if session.endpoints.len() > 1 {
         errln!("Saving the state of the member at {}", snapshot.endpoint());
     }
     let bar = progress();
     let mut version = String::new();
     while let Some(piece) = snapshot.next().await.map_err(not_saved)? {
-        let is_first = bar.position() == 0;
-        if is_first && format == SnapshotFormat::Etcd && !is_of_etcd(&piece.bytes) {
-            let text = "the server is too old for --format etcd: update it, or leave out the flag";
-            return Err(Failure::new(INTERRUPTED, text));
-        }
         write(&piece.bytes)?;
         bar.inc(piece.bytes.len() as u64);
         bar.set_length(bar.position() + piece.remaining_bytes);
         version = piece.version;
     }
     bar.finish_and_clear();
+    print_warnings(&snapshot, wanted);
     Ok(version)
 }
 
-/// True if a backup that begins like this is in etcd's format.
-fn is_of_etcd(first: &[u8]) -> bool {
-    const MAGIC: [u8; 4] = 0xED0C_DAED_u32.to_le_bytes();
-    first.get(16..20) == Some(&MAGIC)
+/// Says what a complete backup may lack.
+fn print_warnings(snapshot: &Snapshot, wanted: &Wanted) {
+    let endpoint = snapshot.endpoint();
+    if snapshot.may_be_stale() {
+        errln!("Warning: {endpoint} has no quorum, so the backup may lack the latest writes");
+    }
+    // An etcd sends no revision, and a proxy passes the messages on as they are.
+    let is_from_kvorum = snapshot.revision().is_some();
+    if matches!(wanted, Wanted::ServersFormat)
+        && is_from_kvorum
+        && snapshot.format() == Some(SnapshotFormat::Etcd)
+    {
+        errln!(
+            "Warning: the backup is in etcd's format, which has no quotas and no times of changes: a proxy at {endpoint} has \
+             dropped the header kvorum-snapshot-format"
+        );
+    }
 }
 
 /// An incomplete file. It is removed when it is dropped, unless `keep` has succeeded.
