@@ -69,7 +69,7 @@ impl<E: Environment> ReadIndex<E> {
                     member = %self.raft.id,
                     ?waited,
                     reachable_peers = reachable.join(", "),
-                    "no leader since this member started: it answers only Status, health checks and snapshots; start \
+                    "no leader since this member started: it answers only Status, health checks, hashes and snapshots; start \
                      the other members, or check that this one can reach them"
                 );
             }

@@ -26,7 +26,7 @@ mod services;
 mod wire;
 
 pub(crate) use context::Context;
-pub(crate) use dispatch::service::GrpcService;
+pub(crate) use dispatch::service::{GrpcService, MAY_BE_STALE_HEADER};
 pub(crate) use dispatch::starting::{JOIN_WAIT, still_joining};
 pub(crate) use dispatch::table::VIEW;
 pub(crate) use services::admin::doctor::early_view;

@@ -13,16 +13,24 @@ pub struct Saved {
     pub revision: i64,
 }
 
+/// Starts a backup in kvorum's format.
 pub async fn stream(endpoint: &Endpoint) -> Result<Streaming<pb::SnapshotResponse>, Status> {
-    Ok(endpoint.maintenance().snapshot(pb::SnapshotRequest {}).await?.into_inner())
+    stream_in(endpoint, "kvorum").await
 }
 
 /// Like [`stream`], in etcd's format: the member writes a file first.
 pub async fn stream_for_etcd(
     endpoint: &Endpoint,
 ) -> Result<Streaming<pb::SnapshotResponse>, Status> {
+    stream_in(endpoint, "etcd").await
+}
+
+async fn stream_in(
+    endpoint: &Endpoint,
+    format: &str,
+) -> Result<Streaming<pb::SnapshotResponse>, Status> {
     let mut request = Request::new(pb::SnapshotRequest {});
-    request.metadata_mut().insert("kvorum-snapshot-format", "etcd".parse().unwrap());
+    request.metadata_mut().insert("kvorum-snapshot-format", format.parse().unwrap());
     Ok(endpoint.maintenance().snapshot(request).await?.into_inner())
 }
 

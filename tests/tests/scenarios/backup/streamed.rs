@@ -219,3 +219,13 @@ async fn a_backup_is_aborted_before_the_disk_counts_as_full() {
     let text = "etcdserver: backup aborted: not enough free disk space";
     assert_eq!(told.message(), text);
 }
+
+/// The endpoint of a test is built on tonic and sends its user agent, as Rust clients for etcd do.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rust_client_that_names_no_format_gets_etcds() {
+    let cluster = Cluster::of(1).as_processes().start().await;
+    let response = cluster.endpoint(0).maintenance().snapshot(pb::SnapshotRequest {}).await;
+    let saved = read_whole(response.unwrap().into_inner()).await;
+    let magic_of_bbolt = 0xED0C_DAED_u32.to_le_bytes();
+    assert_eq!(saved.bytes[16..20], magic_of_bbolt);
+}

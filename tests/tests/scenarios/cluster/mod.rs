@@ -14,6 +14,7 @@ mod leaders;
 mod learners;
 mod moves;
 mod observers;
+mod recovery_reads;
 mod removed;
 pub(crate) mod space;
 mod wipes;

@@ -1,6 +1,6 @@
 //! Scenarios over whole members: the guarantees for clients, with and without failures.
 
-mod api;
+pub mod api;
 mod clock;
 
 mod compaction;

@@ -111,8 +111,8 @@ async fn check(access: Access, endpoint: Endpoint, number: u64) {
 }
 
 async fn download(endpoint: &Endpoint) -> Vec<u8> {
-    let backup = endpoint.maintenance().snapshot(pb::SnapshotRequest {}).await;
-    let (mut chunks, mut bytes) = (backup.unwrap().into_inner(), Vec::new());
+    let backup = crate::backup::saved::stream(endpoint).await;
+    let (mut chunks, mut bytes) = (backup.unwrap(), Vec::new());
     while let Some(chunk) = chunks.message().await.unwrap() {
         bytes.extend_from_slice(&chunk.blob);
     }

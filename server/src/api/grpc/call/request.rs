@@ -1,6 +1,7 @@
 //! A call whose request message has arrived, as its handler gets it.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use http::HeaderMap;
@@ -8,7 +9,7 @@ use prost::Message;
 
 use super::reads::Reads;
 use crate::api::errors::CallError;
-use crate::api::grpc::context::{Context, Permit, Permitted};
+use crate::api::grpc::context::{Context, Freshness, Permit, Permitted};
 use crate::api::grpc::wire::decode::decode;
 use crate::limits::memory::{Account, Charge};
 use crate::net::caller::Caller;
@@ -24,6 +25,8 @@ pub(crate) struct Call<'a> {
     pub(crate) encoded: Bytes,
     /// The proof that the request was checked.
     pub(crate) permit: Permit,
+    /// Set if the response must say that it may be stale.
+    pub(crate) may_be_stale: &'a AtomicBool,
     /// The memory of the decoded request, where that is much more than `encoded`.
     pub(crate) _decoded: Option<Charge>,
 }
@@ -50,6 +53,14 @@ impl<'a> Call<'a> {
         let request = self.decode()?;
         self.admit()?;
         Ok(request)
+    }
+
+    /// Takes a read barrier for a snapshot or a hash. Without a quorum, marks the response as possibly stale instead.
+    pub(crate) async fn admit_recovery_read(&self) -> Result<(), CallError> {
+        if self.context.admit_recovery_read().await? == Freshness::MayBeStale {
+            self.may_be_stale.store(true, Ordering::Relaxed);
+        }
+        Ok(())
     }
 
     /// Decodes the request.

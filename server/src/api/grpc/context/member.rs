@@ -76,10 +76,6 @@ impl GuardedMember {
         self.0.caught_up().await
     }
 
-    pub(crate) async fn wait_for_early_commits(&self) {
-        self.0.wait_for_early_commits().await;
-    }
-
     pub(crate) fn is_spare(&self) -> bool {
         self.0.is_spare()
     }

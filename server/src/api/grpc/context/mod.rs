@@ -15,6 +15,8 @@
 //! - A stream is checked again whenever the auth state changes, for the user that it was opened by. Its token may have expired by
 //!   then.
 //! - Denials are confirmed: a member that lags behind may not know a permission yet that the client was just given.
+//! - A request that reads replicated state takes a read barrier first, unless its client asked for `serializable`. Snapshots and
+//!   hashes fall back to this member's own state without a quorum (`recovery_reads.rs`).
 //! - While authentication is off, a check is two loads and two branches.
 //! - While the cluster replays an etcd, that etcd checks and answers most requests (`relayed.rs`, `vouch.rs`).
 
@@ -36,6 +38,7 @@ mod shared;
 mod check;
 mod guarded;
 mod permitted;
+mod recovery_reads;
 mod relayed;
 mod store_reads;
 mod vouch;
@@ -43,6 +46,7 @@ mod vouch;
 pub(super) use self::needs::{Access, Keys};
 pub(super) use self::permit::{Origin, Permit, Requester};
 pub(super) use self::permitted::Permitted;
+pub(super) use self::recovery_reads::Freshness;
 pub(super) use self::relayed::Relayed;
 pub(crate) use self::shared::Context;
 pub(super) use self::shared::{CLIENT_API_VERSION, requires_leader};

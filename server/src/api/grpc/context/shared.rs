@@ -2,7 +2,7 @@
 //! must be known before a read, and which error a client gets.
 
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use http::{HeaderMap, HeaderName};
 use kvorum_consensus::{Clock, FatalError, Leadership};
@@ -43,6 +43,8 @@ pub(crate) struct Context {
     /// True for a member that joins an existing cluster.
     pub(crate) is_joining: bool,
     pub(crate) clock: Clock,
+    /// The time on `clock` at which the member began to answer calls.
+    pub(super) opened_at: Duration,
     pub(crate) member: GuardedMember,
     pub(crate) hub: GuardedHub,
     pub(crate) authenticator: Arc<Authenticator>,
@@ -100,6 +102,7 @@ impl Context {
             auth_state_changed,
             config: components.config,
             is_joining: components.is_joining,
+            opened_at: components.clock.now(),
             clock: components.clock,
             member: GuardedMember(member),
             hub: GuardedHub(components.hub),
@@ -229,13 +232,6 @@ impl Context {
             return Ok(());
         }
         Ok(Box::pin(self.member.caught_up()).await?)
-    }
-
-    /// Admits a read of the whole state that needs no quorum. At the leader it waits a while for what followers have acknowledged.
-    pub(crate) async fn admit_state_read(&self) -> Result<(), CallError> {
-        self.admit_read(true).await?;
-        Box::pin(self.member.wait_for_early_commits()).await;
-        Ok(())
     }
 
     /// Fills in the header fields that the state machine does not know.

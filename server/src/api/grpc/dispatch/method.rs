@@ -17,6 +17,8 @@ pub(crate) struct Method {
     pub(crate) access: Access,
     /// True if a learner answers it too. KV/Range decides for itself: a learner answers serializable reads.
     pub(super) serves_learner: bool,
+    /// True if a learner answers it from the cluster's data. A joining member lets it wait until it has that data.
+    pub(super) needs_data: bool,
     /// True if it changes nothing and its response may be long, so that the response is refused when memory is short.
     /// Reads of keys and leases ask for memory before they read.
     pub(super) is_listing: bool,

@@ -3,6 +3,7 @@
 use std::error::Error;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -37,6 +38,9 @@ use crate::telemetry::metrics::{MethodMetrics, Metrics, OpenCall};
 
 /// The header of a status response that has this member's version of kvorum. etcd's message has no field for it.
 const VERSION_HEADER: &str = "kvorum-version";
+
+/// The header of a snapshot or a hash that was made without a quorum.
+pub(crate) const MAY_BE_STALE_HEADER: &str = "kvorum-may-be-stale";
 
 /// Estimated memory of a streaming call, beyond that of its HTTP/2 stream: its state, and the task and queue of a watch.
 const STREAM_BYTES: usize = 4 << 10;
@@ -212,7 +216,8 @@ impl Shared {
         let found = self.methods.iter().find(|counted| counted.method.path == path);
         let counted = found.ok_or_else(|| table::unknown(path))?;
         let method = counted.method;
-        let call = &IncomingCall { context, method, counted, headers, caller };
+        let may_be_stale = &AtomicBool::new(false);
+        let call = &IncomingCall { context, method, counted, headers, caller, may_be_stale };
         let tracer = context.telemetry.tracer.as_ref();
         let Some(trace) = tracer.and_then(|tracer| tracer.begin(method.path, headers)) else {
             return call.answer(body, timeout).await;
@@ -231,6 +236,8 @@ struct IncomingCall<'a> {
     counted: &'a CountedMethod,
     headers: &'a HeaderMap,
     caller: &'a Caller,
+    /// Set by a handler that had to answer without a quorum.
+    may_be_stale: &'a AtomicBool,
 }
 
 impl<'a> IncomingCall<'a> {
@@ -240,7 +247,7 @@ impl<'a> IncomingCall<'a> {
         body: impl CallBody,
         timeout: Option<Duration>,
     ) -> Result<Response<ReplyBody>, CallError> {
-        let IncomingCall { context, method, counted, headers, caller } = *self;
+        let IncomingCall { context, method, counted, headers, caller, may_be_stale } = *self;
         let telemetry = &context.telemetry;
         let open = counted.begin_call(&telemetry.metrics, headers);
         context.resources.clients.count_call(caller.account.client(), open.since());
@@ -253,7 +260,7 @@ impl<'a> IncomingCall<'a> {
             () = deadline::passed(timeout) => Err(CallError::DeadlineExceeded),
         };
         audited.end(answered.as_ref().err());
-        match answered {
+        let mut response = match answered {
             Ok(Answered::One(message)) => {
                 let took = open.took();
                 telemetry.slow_requests.call(method.path, took, message.len());
@@ -262,25 +269,28 @@ impl<'a> IncomingCall<'a> {
                     telemetry.doctor.observe_call(took);
                 }
                 open.answered(&message);
-                let mut response = reply::with_message(message);
-                if method.path == table::STATUS {
-                    let version = HeaderValue::from_static(VERSIONS.kvorum);
-                    response.headers_mut().insert(VERSION_HEADER, version);
-                }
-                Ok(response)
+                reply::with_message(message)
             }
             // A stream is counted when it ends.
             Ok(Answered::Many(messages)) => {
-                Ok(reply::with_messages(Box::pin(open.messages(messages, CallError::code))))
+                reply::with_messages(Box::pin(open.messages(messages, CallError::code)))
             }
             Err(error) => {
                 if let Some(limit) = admission::uncounted_limit(method, &error) {
                     telemetry.metrics.limits.count(limit);
                 }
                 open.failed(error.code());
-                Err(error)
+                return Err(error);
             }
+        };
+        if method.path == table::STATUS {
+            let version = HeaderValue::from_static(VERSIONS.kvorum);
+            response.headers_mut().insert(VERSION_HEADER, version);
         }
+        if may_be_stale.load(Ordering::Relaxed) {
+            response.headers_mut().insert(MAY_BE_STALE_HEADER, HeaderValue::from_static("true"));
+        }
+        Ok(response)
     }
 
     /// Runs the handler. Rare steps are boxed, to keep the tasks of other calls small.
@@ -291,7 +301,7 @@ impl<'a> IncomingCall<'a> {
         audited: &Audited,
     ) -> Result<Answered, CallError> {
         let IncomingCall { context, method, headers, caller, .. } = *self;
-        if starting::must_wait(context, headers, method.serves_learner) {
+        if starting::must_wait(context, headers, method) {
             Box::pin(starting::wait(context)).await?;
         }
         if context.awaits_auth() {
@@ -391,7 +401,7 @@ impl<'a> IncomingCall<'a> {
 
     /// Checks that the client may send a request.
     async fn permit(&self, message: Received, audited: &Audited) -> Result<Call<'a>, CallError> {
-        let IncomingCall { context, method, headers, caller, .. } = *self;
+        let IncomingCall { context, method, headers, caller, may_be_stale, .. } = *self;
         let Received { encoded, decoded } = message;
         let permit = match Permit::while_open(context) {
             Some(permit) => permit,
@@ -400,7 +410,16 @@ impl<'a> IncomingCall<'a> {
         };
         audited.permitted(|| permit.user());
         let serves_learner = method.serves_learner;
-        Ok(Call { context, serves_learner, headers, caller, encoded, permit, _decoded: decoded })
+        Ok(Call {
+            context,
+            serves_learner,
+            headers,
+            caller,
+            encoded,
+            permit,
+            may_be_stale,
+            _decoded: decoded,
+        })
     }
 }
 

@@ -1,4 +1,5 @@
-//! Lets calls wait on a member that would refuse them only because it is starting, or in the moment of an election.
+//! Lets calls wait on a member that would refuse them, or answer them from an empty state, only because it is starting. They
+//! also wait in the moment of an election.
 //!
 //! etcd takes no call before it is ready, so its clients wait. `no leader` ends a watch for good, and the refusal of a
 //! learner makes a client drop the endpoint.
@@ -11,6 +12,7 @@ use http::{HeaderMap, Response};
 use kvorum_consensus::ReadBarrierError;
 use kvorum_proto::errors::EtcdError;
 
+use super::method::Method;
 use super::table;
 use crate::api::errors::CallError;
 use crate::api::grpc::context::{Context, requires_leader};
@@ -27,13 +29,18 @@ pub(crate) const JOIN_WAIT: Duration = Duration::from_millis(100);
 const ELECTION_WAIT_DIVISOR: u32 = 4;
 
 /// True if a call has to wait until the member has caught up, or has a new leader.
-pub(super) fn must_wait(context: &Context, headers: &HeaderMap, serves_learner: bool) -> bool {
+pub(super) fn must_wait(context: &Context, headers: &HeaderMap, method: &Method) -> bool {
     if context.member.has_caught_up() {
         return requires_leader(headers) && election_time_left(context).is_some();
     }
-    requires_leader(headers) || (!serves_learner && (is_unlisted(context) || is_newcomer(context)))
+    let is_too_early = match method.serves_learner {
+        true => method.needs_data && is_unlisted(context),
+        false => is_unlisted(context) || is_newcomer(context),
+    };
+    requires_leader(headers) || is_too_early
 }
 
+/// True for a joining member that has not applied its own addition yet. Its state is empty, or older than the member itself.
 fn is_unlisted(context: &Context) -> bool {
     context.is_learner() && context.known(context.member_id).is_none()
 }

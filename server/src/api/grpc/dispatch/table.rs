@@ -53,12 +53,12 @@ pub(crate) static METHODS: &[Method] = &[
     unary("/etcdserverpb.Cluster/MemberList", AnyUser, |call| cluster::list(call).boxed()).listing(),
     unary("/etcdserverpb.Cluster/MemberPromote", Root, |call| cluster::promote(call).boxed()),
 
-    unary(STATUS, AnyUser, |call| maintenance::status(call).boxed()).for_learners().with_password(),
+    unary(STATUS, AnyUser, |call| maintenance::status(call).boxed()).for_learners_with_data().with_password(),
     unary("/etcdserverpb.Maintenance/Alarm", RootToChange, |call| alarm::alarm(call).boxed()),
     unary("/etcdserverpb.Maintenance/Defragment", Root, |call| defragment::defragment(call).boxed()),
     unary("/etcdserverpb.Maintenance/Hash", Root, |call| maintenance::hash(call).boxed()),
     unary("/etcdserverpb.Maintenance/HashKV", Root, |call| maintenance::hash_kv(call).boxed()),
-    response_stream("/etcdserverpb.Maintenance/Snapshot", Root, |call| snapshot::snapshot(call).boxed()).for_learners().with_password(),
+    response_stream("/etcdserverpb.Maintenance/Snapshot", Root, |call| snapshot::snapshot(call).boxed()).for_learners_with_data().with_password(),
     unary("/etcdserverpb.Maintenance/MoveLeader", Root, |call| maintenance::move_leader(call).boxed()),
     unary("/etcdserverpb.Maintenance/Downgrade", Root, |call| downgrade::downgrade(call).boxed()),
 
@@ -105,7 +105,7 @@ pub(crate) static METHODS: &[Method] = &[
     unary("/kvorum.admin.v1.Heap/Purge", Root, |call| heap::purge(call).boxed()).for_learners(),
     unary("/kvorum.admin.v1.Heap/Profile", Root, |call| heap::profile(call).boxed()).for_learners().listing(),
 
-    response_stream("/kvorum.admin.v1.Backup/Increment", Root, |call| snapshot::increment(call).boxed()).for_learners().with_password(),
+    response_stream("/kvorum.admin.v1.Backup/Increment", Root, |call| snapshot::increment(call).boxed()).for_learners_with_data().with_password(),
     unary("/kvorum.admin.v1.Location/Status", Root, |call| location::status(call).boxed()).for_learners(),
     unary("/kvorum.admin.v1.Location/Save", Root, |call| location::save(call).boxed()).for_learners(),
     unary("/kvorum.admin.v1.Data/Compare", Root, |call| maintenance::compare(call).boxed()),
@@ -120,6 +120,7 @@ const fn method(path: &'static str, access: Access, handler: Handler) -> Method 
         path,
         access,
         serves_learner: false,
+        needs_data: false,
         is_listing: false,
         takes_password: false,
         relayed: Relayed::Never,
@@ -143,6 +144,11 @@ impl Method {
     /// Lets learners answer it too.
     const fn for_learners(self) -> Method {
         Method { serves_learner: true, ..self }
+    }
+
+    /// Lets learners answer it too, once they have received the cluster's data.
+    const fn for_learners_with_data(self) -> Method {
+        Method { serves_learner: true, needs_data: true, ..self }
     }
 
     /// Lets root send its password in place of a token.

@@ -51,22 +51,24 @@ async fn call(
         *request.headers_mut() = headers;
         request
     };
-    let responses = if route.streams_requests {
+    let (response, failure) = if route.streams_requests {
         let failure = Arc::<Failure>::default();
         let requests = Requests::many(values, &route.request, failure.clone());
-        Responses::new(service.call(to_method(requests)).await, account, Some(failure))
+        (service.call(to_method(requests)).await, Some(failure))
     } else {
         let value = values.only().await?.unwrap_or_default();
         let message = decode(&value, &route.request).map_err(invalid)?;
         // The call charges the message.
         drop(value);
-        Responses::new(service.call(to_method(Requests::One(Some(message)))).await, account, None)
+        (service.call(to_method(Requests::One(Some(message)))).await, None)
     };
-    if !route.streams_responses {
-        return reply::one(responses?, &route.response).await;
-    }
-    Ok(match responses {
-        Ok(responses) => reply::many(responses, &route.response).await,
-        Err(status) => reply::stream_error(&status),
-    })
+    let metadata = headers::of_response(response.headers());
+    let responses = Responses::new(response, account, failure);
+    let mut answer = match (route.streams_responses, responses) {
+        (false, responses) => reply::one(responses?, &route.response).await?,
+        (true, Ok(responses)) => reply::many(responses, &route.response).await,
+        (true, Err(status)) => reply::stream_error(&status),
+    };
+    answer.headers_mut().extend(metadata);
+    Ok(answer)
 }

@@ -6,15 +6,19 @@
 //! | `Grpc-Metadata-X` | `x`, for names that gRPC does not use itself |
 //! | `Grpc-Timeout` | the same |
 //!
-//! Others say nothing to any handler, and are left out.
+//! Others say nothing to any handler, and are left out. In the other direction only `kvorum-may-be-stale` is passed on, with the
+//! same prefix.
 
 use http::header::AUTHORIZATION;
-use http::{HeaderMap, HeaderName};
+use http::{HeaderMap, HeaderName, HeaderValue};
 use tonic::Status;
+
+use crate::api::grpc::MAY_BE_STALE_HEADER;
 
 const METADATA: &str = "grpc-metadata-";
 const GRPC_TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
 const TOKEN: HeaderName = HeaderName::from_static("token");
+const MAY_BE_STALE: HeaderName = HeaderName::from_static("grpc-metadata-kvorum-may-be-stale");
 
 /// Translates the headers of a request.
 pub(super) fn translate(headers: &HeaderMap) -> Result<HeaderMap, Status> {
@@ -42,6 +46,11 @@ pub(super) fn translate(headers: &HeaderMap) -> Result<HeaderMap, Status> {
     Ok(translated)
 }
 
+/// The header of a gRPC response that an HTTP client gets too.
+pub(super) fn of_response(headers: &HeaderMap) -> Option<(HeaderName, HeaderValue)> {
+    Some((MAY_BE_STALE, headers.get(MAY_BE_STALE_HEADER)?.clone()))
+}
+
 /// True for digits and a unit.
 fn is_timeout(text: &[u8]) -> bool {
     let Some((unit, digits)) = text.split_last() else { return false };
@@ -55,12 +64,12 @@ mod tests {
     use super::*;
 
     fn translated(headers: &[(&'static str, &'static str)]) -> Result<Vec<String>, String> {
-        let headers = headers.iter().map(|(name, value)| {
-            (HeaderName::from_static(name), http::HeaderValue::from_static(value))
-        });
+        let headers = headers
+            .iter()
+            .map(|(name, value)| (HeaderName::from_static(name), HeaderValue::from_static(value)));
         let translated =
             translate(&headers.collect()).map_err(|status| status.message().to_owned())?;
-        let show = |(name, value): (&HeaderName, &http::HeaderValue)| {
+        let show = |(name, value): (&HeaderName, &HeaderValue)| {
             format!("{name}: {}", value.to_str().unwrap())
         };
         let mut shown: Vec<String> = translated.iter().map(show).collect();

@@ -7,13 +7,14 @@ use kvorum_proto::admin::{
 
 use crate::api::errors::CallError;
 use crate::api::grpc::call::Call;
+use crate::api::grpc::context::Context;
 use crate::api::grpc::wire::reply::frame;
 use crate::api::relay::{OrderKind, Refusal, UpstreamSlot};
 
 pub(crate) async fn set_upstream(call: Call<'_>) -> Result<Bytes, CallError> {
     let request: SetUpstreamRequest = call.accept()?;
     let relay = &call.context.relay;
-    match (call.context.phase().is_replaying, relay.upstream()) {
+    match (is_replaying(call.context).await?, relay.upstream()) {
         (false, _) => relay.order(OrderKind::SetUpstream(request)).await?,
         (true, UpstreamSlot::Ready(upstream)) if upstream.cluster == request.cluster_id => {}
         (true, _) => return Err(Refusal::Failed("it follows another etcd".to_owned()).into()),
@@ -23,8 +24,17 @@ pub(crate) async fn set_upstream(call: Call<'_>) -> Result<Bytes, CallError> {
 
 pub(crate) async fn hand_over(call: Call<'_>) -> Result<Bytes, CallError> {
     let HandOverRequest {} = call.accept()?;
-    if !call.context.phase().is_replaying {
+    if !is_replaying(call.context).await? {
         call.context.relay.order(OrderKind::HandOver).await?;
     }
     frame(&HandOverResponse {})
+}
+
+/// True if the cluster follows an etcd, so that an order has nothing to do. A member that lags may have missed a take-over, so
+/// that answer takes a read barrier.
+async fn is_replaying(context: &Context) -> Result<bool, CallError> {
+    if context.phase().is_replaying {
+        context.read_barrier().await?;
+    }
+    Ok(context.phase().is_replaying)
 }

@@ -43,11 +43,11 @@ pub(crate) async fn time_to_live(call: Call<'_>) -> Result<Bytes, CallError> {
     call.reads().answer(Size::of(is_large), list).await
 }
 
-/// All leases that this member knows, sorted by expiry if it is the leader.
+/// All leases, sorted by expiry if this member is the leader.
 pub(crate) async fn leases(call: Call<'_>) -> Result<Bytes, CallError> {
     let LeaseLeasesRequest {} = call.accept()?;
     let context = call.context;
-    context.admit_state_read().await?;
+    context.admit_read(false).await?;
     call.permit.confirm(context)?;
     let is_large = context.reader().lease_count() > FEW_KEYS;
     let permit = call.permit.clone();

@@ -8,7 +8,7 @@
 //! | Grant, Revoke | the log |
 //! | KeepAlive | the leader, after a read barrier: see [`keep_alive`] |
 //! | TimeToLive | the leader's deadline, and this member's keys once it has caught up |
-//! | Leases | this member's applied state |
+//! | Leases | this member's state, after a read barrier |
 
 mod grant;
 mod keep_alive;

@@ -23,6 +23,9 @@ use crate::config::version::{self, VERSIONS};
 pub(crate) async fn status(call: Call<'_>) -> Result<Bytes, CallError> {
     let StatusRequest {} = call.accept()?;
     let context = call.context;
+    context.admit_status().await;
+    // Checked before the state is read, so that an old revision never comes without this error.
+    let catching_up = catching_up(context);
     let status = context.member.status();
 
     let sizes = context.reader().sizes();
@@ -34,7 +37,7 @@ pub(crate) async fn status(call: Call<'_>) -> Result<Bytes, CallError> {
     let alarms = context.reader().alarms();
     let full_disks = context.member.full_disks();
     let full_disks = full_disks.iter().map(|id| format!("member {id} has a full disk"));
-    let errors = no_leader.into_iter().chain(catching_up(context));
+    let errors = no_leader.into_iter().chain(catching_up);
     let errors = errors.chain(alarms.iter().map(alarm::describe)).chain(full_disks).collect();
     let downgrade = context.reader().downgrade();
     frame(&StatusResponse {
@@ -105,7 +108,7 @@ pub(crate) async fn move_leader(call: Call<'_>) -> Result<Bytes, CallError> {
 pub(crate) async fn hash(call: Call<'_>) -> Result<Bytes, CallError> {
     let HashRequest {} = call.accept()?;
     let context = call.context;
-    context.admit_state_read().await?;
+    call.admit_recovery_read().await?;
     let view = context.view(&call.permit)?;
     let header = context.header(view.revision());
     let since = Instant::now();
@@ -141,8 +144,9 @@ async fn compare_members(context: &Context, permit: &Permit) -> Option<CompareRe
 pub(crate) async fn hash_kv(call: Call<'_>) -> Result<Bytes, CallError> {
     let HashKvRequest { revision } = call.accept()?;
     let context = call.context;
-    context.admit_state_read().await?;
+    call.admit_recovery_read().await?;
     if let Some(found) = context.maintenance(&call.permit).compaction_hashes.find(revision).await {
+        call.permit.confirm(context)?;
         return frame(&hash_kv_response(context, context.reader().revision(), found));
     }
     let view = context.view(&call.permit)?;

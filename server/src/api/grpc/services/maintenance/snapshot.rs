@@ -3,8 +3,8 @@
 //! As in etcd, the state is sent in messages of 32 KiB, followed by its digest in a message of its own. A slow client
 //! holds up nothing.
 //!
-//! A client may name the format in a header, as kvorum's own does. Without it the format is etcd's, for etcd's tools. The
-//! exception is the `user-agent` of kvorum's released clients, since the first of them send no header.
+//! A client may name the format in a header, as kvorum's own does. Without the header the format is etcd's, for etcd's tools,
+//! unless the `user-agent` names kvorum's client.
 //!
 //! An increment, which has only what changed since an earlier backup, is made and sent in the same way.
 
@@ -40,8 +40,8 @@ const DIGEST_BYTES: u64 = 32;
 const FORMAT: HeaderName = HeaderName::from_static("kvorum-snapshot-format");
 const FORMAT_KVORUM: &[u8] = b"kvorum";
 const FORMAT_ETCD: &[u8] = b"etcd";
-/// The beginnings of the `user-agent` of kvorum's released clients.
-const KVORUM_AGENTS: [&[u8]; 2] = [b"kvorum-client/", b"tonic/"];
+/// The beginning of the `user-agent` of kvorum's client.
+const KVORUM_AGENT: &[u8] = b"kvorum-client/";
 
 /// The format in which a client wants its backup.
 pub(crate) fn requested_format(headers: &HeaderMap) -> Result<BackupFormat, CallError> {
@@ -51,7 +51,7 @@ pub(crate) fn requested_format(headers: &HeaderMap) -> Result<BackupFormat, Call
         Some(_) => Err(CallError::BadSetting(format!("{FORMAT} must be kvorum or etcd"))),
         None => {
             let agent = headers.get(USER_AGENT).map(HeaderValue::as_bytes).unwrap_or_default();
-            let is_kvorums = KVORUM_AGENTS.iter().any(|known| agent.starts_with(known));
+            let is_kvorums = agent.starts_with(KVORUM_AGENT);
             Ok(if is_kvorums { BackupFormat::Kvorum } else { BackupFormat::Etcd })
         }
     }
@@ -97,35 +97,23 @@ async fn send(call: Call<'_>, options: BackupOptions) -> Result<Messages, CallEr
     let context = call.context.clone();
     let charge = call.account().reserve(READ_BYTES).await?;
     let since = Instant::now();
-    let backup = back_up(&context, &call.permit, options).await?;
+    let backup = back_up(&call, options).await?;
     let permit = call.permit.clone();
     let streaming =
         Streaming { context, permit, backup, since, read: Bytes::new(), sent_bytes: 0, charge };
     Ok(Box::pin(stream::try_unfold(streaming, Streaming::next)))
 }
 
-/// Makes a backup of the state. A member that was just started catches up first; without a leader it backs up the state
-/// it has, which may be all there is.
-async fn back_up(
-    context: &Context,
-    permit: &Permit,
-    options: BackupOptions,
-) -> Result<Backup, CallError> {
-    while let Err(error) = context.admit_state_read().await {
-        if error == EtcdError::Stopped.into() {
+/// Makes a backup of the state after a read barrier. Without a quorum the member backs up the state that it has, which may be all
+/// there is.
+async fn back_up(call: &Call<'_>, options: BackupOptions) -> Result<Backup, CallError> {
+    let Call { context, permit, .. } = call;
+    while let Err(error) = call.admit_recovery_read().await {
+        // The catch-up after a start may take minutes, and etcd's clients wait for a backup without a deadline.
+        let is_catching_up =
+            error == EtcdError::TimeoutWaitAppliedIndex.into() && !context.member.has_caught_up();
+        if !is_catching_up {
             return Err(error);
-        }
-        if context.leader().is_none() {
-            if let Some(suppressed) = context.telemetry.warnings.pass("backup without a leader") {
-                warn!(
-                    member = %context.member_id,
-                    revision = context.reader().revision(),
-                    suppressed,
-                    "no leader to catch up with since this member's start: the backup may lack the latest writes; \
-                     prefer one from a cluster with a leader"
-                );
-            }
-            break;
         }
     }
     let left_bytes = context.left_bytes().await?;
@@ -202,7 +190,8 @@ mod tests {
         assert_eq!(wanted("backup-job/1.0 grpc-go/1.80.0", ""), Ok(BackupFormat::Etcd));
         assert_eq!(wanted("backup-job/1.0 tonic/0.14.2", ""), Ok(BackupFormat::Etcd));
         assert_eq!(wanted("kvorum-client/0.2.0", ""), Ok(BackupFormat::Kvorum));
-        assert_eq!(wanted("tonic/0.14.2", ""), Ok(BackupFormat::Kvorum));
+        assert_eq!(wanted("tonic/0.14.2", ""), Ok(BackupFormat::Etcd));
+        assert_eq!(wanted("tonic/0.14.2", "kvorum"), Ok(BackupFormat::Kvorum));
         assert_eq!(wanted("tonic/0.14.2", "etcd"), Ok(BackupFormat::Etcd));
         assert_eq!(wanted("grpc-go/1.79.3", "kvorum"), Ok(BackupFormat::Kvorum));
         assert!(wanted("tonic/0.14.2", "bbolt").is_err());
