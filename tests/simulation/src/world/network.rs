@@ -2,7 +2,6 @@
 //! that break at any moment. `pipe` sends messages over them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::future::pending;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,6 +16,9 @@ use super::{World, nanos};
 use crate::machine_id::MachineId;
 use crate::profile::{Profile, SILENCE_MAX};
 use crate::runtime::{SimRuntime, scheduler};
+
+/// The interval at which a lost packet of a new connection is sent again.
+const RETRANSMIT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A link in one direction: from the first member to the second.
 pub type Way = (MachineId, MachineId);
@@ -270,15 +272,12 @@ impl World {
         self.travel((there.1, there.0), there).await;
     }
 
-    /// Waits for one packet of a connection to arrive. On a cut link it never does.
+    /// Waits for one packet of a connection to arrive. On a cut link it is lost, and sent again as by TCP.
     pub(super) async fn travel(&self, way: Way, between: Way) {
-        let (is_cut, delay) = {
-            let links = &self.state().links;
-            (links.is_cut(way, between), links.delay(way, scheduler::random()))
-        };
-        if is_cut {
-            return pending().await;
+        while self.state().links.is_cut(way, between) {
+            SimRuntime::sleep(RETRANSMIT_INTERVAL).await;
         }
+        let delay = self.state().links.delay(way, scheduler::random());
         SimRuntime::sleep(Duration::from_nanos(delay)).await;
     }
 
