@@ -143,12 +143,6 @@ impl<E: Environment> RaftMember<E> {
         }
     }
 
-    /// The newest entry that this leader has reported and not committed.
-    pub(crate) fn uncommitted_report(&self) -> Option<Position> {
-        self.leading_term()?;
-        self.sync_reports.newest_after(self.log.committed()?)
-    }
-
     /// Waits for the commit of a reported entry, for a heartbeat interval at most. False if it has not come.
     pub(crate) async fn is_committed_soon(&self, entry: Position) -> bool {
         let committed = self.sync_reports.log_events.wait_for_commit(&self.log, entry);
