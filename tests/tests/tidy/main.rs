@@ -3,7 +3,7 @@
 //! ```text
 //!  every .rs file --> Source (syntax, tokens, test lines) --> shape, names, text, platform, circles, publishing
 //!  every Cargo.toml -> Manifest ----------------------------> manifests, publishing
-//!  every text file -----------------------------------------> text, versions, links
+//!  every text file -----------------------------------------> text, addresses, versions, links
 //!  all Sources, and the pages that quote their messages ----> logs
 //! ```
 //!
@@ -15,6 +15,7 @@
 //!
 //! Not checked here, because cargo does it better: formatting, clippy's lints, missing documentation, unsafe code.
 
+mod addresses;
 mod circles;
 mod links;
 mod logs;
@@ -74,6 +75,7 @@ fn the_tree_is_tidy() {
             continue; // Not text: a pinned example of a byte format, say.
         };
         findings.extend(text::names_nothing_outside(path, &content));
+        findings.extend(addresses::check(path, &content));
         findings.extend(versions::check(path, &content));
         if path.ends_with(".rs") && !source::is_generated(&content) {
             match Source::parse(path, content) {
