@@ -10,27 +10,32 @@ use crate::backup::saved::restore;
 use crate::operators::run;
 
 /// The public key of `identity.txt`.
-const RECIPIENT: &str = "age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj";
+pub(super) const RECIPIENT: &str = "age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj";
 
 /// A copy of a release's location.
-struct Location {
-    folder: TempDir,
-    identity: String,
+pub(super) struct Location {
+    pub(super) folder: TempDir,
+    pub(super) identity: String,
 }
 
 impl Location {
     fn of(release: Release) -> Location {
+        Location::at(release, "location")
+    }
+
+    /// Copies the location at `path` in the release's folder.
+    pub(super) fn at(release: Release, path: &str) -> Location {
         let folder = TempDir::new().unwrap();
-        write_all(files_below(&release.path("location"), folder.path()));
+        write_all(files_below(&release.path(path), folder.path()));
         Location { folder, identity: release.path("identity.txt").display().to_string() }
     }
 
-    fn url(&self) -> String {
+    pub(super) fn url(&self) -> String {
         format!("file://{}", self.folder.path().display())
     }
 
     /// Runs `kvorum snapshot COMMAND URL`. Returns its output, or its errors.
-    fn tool(&self, command: &str, flags: &[&str]) -> Result<String, String> {
+    pub(super) fn tool(&self, command: &str, flags: &[&str]) -> Result<String, String> {
         match run("kvorum", &[&["snapshot", command, &self.url()], flags].concat(), &[]) {
             (0, output, _) => Ok(output),
             (_, _, errors) => Err(errors),
@@ -47,7 +52,7 @@ impl Location {
         spans.iter().map(ends).collect()
     }
 
-    async fn restored(&self, flags: &[&str]) -> Cluster {
+    pub(super) async fn restored(&self, flags: &[&str]) -> Cluster {
         let mut cluster = Cluster::of(1).as_processes().prepare();
         let flags = [&["--backup-identity", &self.identity], flags].concat();
         tokio::task::block_in_place(|| restore(&cluster, Path::new(&self.url()), &flags));

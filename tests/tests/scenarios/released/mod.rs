@@ -4,14 +4,18 @@
 //! says how they were made.
 
 pub mod answers;
+mod forced;
 mod full_disk;
 mod location;
 mod rolling;
+pub mod sockets;
+mod timelines;
 mod way_back;
+mod witness;
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
 
 use kvorum_client::admin::{ChangesRequest, Quota};
 use kvorum_client::{Client, Config, Credentials};
@@ -46,8 +50,13 @@ pub const OLD_LAYOUT: [Release; 2] = [
 ];
 
 /// The releases with segments and manifests. Each has a backup location too.
-const SEGMENTS: [Release; 1] =
-    [Release { commit: "6f36af9", backup: INCREMENTAL, has_users: true, has_quotas: true }];
+const SEGMENTS: [Release; 2] = [
+    Release { commit: "6f36af9", backup: INCREMENTAL, has_users: true, has_quotas: true },
+    Release { commit: "f286615", backup: INCREMENTAL, has_users: true, has_quotas: true },
+];
+
+/// The releases that also have the data of whole clusters, in the folders `witness`, `forced` and `timelines`.
+const CLUSTERS: [Release; 1] = [SEGMENTS[1]];
 
 impl Release {
     fn path(self, name: &str) -> PathBuf {
@@ -89,6 +98,20 @@ pub fn write_all(files: Vec<(PathBuf, Vec<u8>)>) {
     for (path, bytes) in files {
         fs::create_dir_all(path.parent().expect("a file is in a folder")).expect("a folder");
         fs::write(path, bytes).expect("a copy");
+    }
+}
+
+/// Like [`write_all`], but a file's final zeroes become a hole. They are most of a member's log, and a cluster has several logs.
+fn write_sparse(files: Vec<(PathBuf, Vec<u8>)>) {
+    const ZEROES: [u8; 4096] = [0; 4096];
+    for (path, mut bytes) in files {
+        let length = bytes.len() as u64;
+        while bytes.ends_with(&ZEROES) {
+            bytes.truncate(bytes.len() - ZEROES.len());
+        }
+        write_all(vec![(path.clone(), bytes)]);
+        let file = fs::File::options().write(true).open(path).expect("the file was written");
+        file.set_len(length).expect("the file can grow");
     }
 }
 
@@ -201,6 +224,20 @@ async fn assert_converts(release: Release, prepare: impl Fn(&Path)) -> String {
     assert_has_data(release, &cluster).await;
     assert_usable(release, &mut cluster).await;
     log
+}
+
+#[test]
+fn every_release_has_its_data_here_and_a_row_in_the_docs() {
+    let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let listed = Command::new(tests.join("upgrade/release")).arg("--list").output().unwrap();
+    let listed = String::from_utf8(listed.stdout).unwrap();
+    let kept: Vec<&str> = OLD_LAYOUT.iter().chain(&SEGMENTS).map(|it| it.commit).collect();
+    assert_eq!(listed.lines().collect::<Vec<_>>(), kept);
+    let page = fs::read_to_string(tests.join("../docs/formats/README.md")).unwrap();
+    for commit in kept {
+        let is_row = |line: &str| line.starts_with("| 0.") && line.contains(commit);
+        assert!(page.lines().any(is_row), "the table of releases lacks {commit}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -6,6 +6,9 @@
 //! compressed separately. `answers.txt` has the release's answers about the data, and `cluster.txt` those about the
 //! cluster. The member's data directory is on a small filesystem in memory: a member writes a checkpoint whenever its
 //! disk becomes full, so that a few keys are enough for several checkpoints.
+//!
+//! From 0.4.0 on it also writes the data of whole [`clusters`]. Their members run in a folder of their own, so
+//! `KVORUM_TEST_EXECUTABLE` must be an absolute path.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -22,8 +25,11 @@ use pb::downgrade_request::DowngradeAction;
 use pb::request_op::Request;
 use walkdir::WalkDir;
 
-#[path = "../tests/scenarios/released/answers.rs"]
+#[path = "../../tests/scenarios/released/answers.rs"]
 mod answers;
+mod clusters;
+#[path = "../../tests/scenarios/released/sockets.rs"]
+mod sockets;
 
 /// Size of the filesystem in MiB, and the space left on it when it counts as full: more than a checkpoint needs, and
 /// less than two segments of the log.
@@ -44,6 +50,16 @@ const PUBLIC_KEY: &str = "age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73
 #[tokio::main]
 async fn main() {
     let folder = PathBuf::from(std::env::args_os().nth(1).expect("the folder to write to"));
+    write_member(&folder).await;
+    if kvorum(&["--help"]).contains("--witness-url") {
+        clusters::write_witness(&folder.join("witness")).await;
+        clusters::write_forced(&folder.join("forced")).await;
+        clusters::write_timelines(&folder.join("timelines")).await;
+    }
+}
+
+/// Writes the data directory, the backups and the answers of a cluster of one member.
+async fn write_member(folder: &Path) {
     // Makes the member write a checkpoint of leases, which is a separate command in the log.
     let mut flags = vec!["--lease-checkpoint-interval=1s".to_owned()];
     let location = kvorum(&["--help"]).contains("--backup-url").then(Location::new);
@@ -82,7 +98,7 @@ async fn main() {
         cluster.remove_member(observer).await;
         kvorumctl.run("quota set key/ --bytes 1MiB --history-bytes 2MiB");
         endpoint.put("limited/a", "1").await.expect("a put");
-        location.save_after_write(&endpoint, &folder).await;
+        location.wait_for_last_write(&endpoint).await;
     }
     leave_standing(&cluster, &endpoint).await;
 
@@ -94,12 +110,17 @@ async fn main() {
                 "snapshot save --since {0}/backup.db {0}/increment.db",
                 backups.display()
             ));
-            save(&backups, &folder);
+            save(&backups, folder);
         }
         None => compress(&back_up(&endpoint).await, &folder.join("backup.db.zst")),
     }
     cluster.stop(0).await;
     save(cluster.data_dir(0), &folder.join("data"));
+    // A running member merges and deletes objects, so the location is copied only now.
+    if let Some(location) = &location {
+        save(location.0.path(), &folder.join("location"));
+        Location::write_identity(folder);
+    }
     fs::write(folder.join("answers.txt"), data).expect("the answers are written");
     fs::write(folder.join("cluster.txt"), members).expect("the answers are written");
 }
@@ -130,8 +151,8 @@ impl Location {
         ]
     }
 
-    /// Makes the last write, waits until it is uploaded, and saves the objects with their key.
-    async fn save_after_write(&self, endpoint: &Endpoint, folder: &Path) {
+    /// Makes the last write, and waits until it is uploaded.
+    async fn wait_for_last_write(&self, endpoint: &Endpoint) {
         let put = endpoint.put("limited/b", "2").await.expect("a put");
         let revision = put.header.map_or(0, |header| header.revision);
         eventually("the last revision in the location", async || {
@@ -140,9 +161,13 @@ impl Location {
             spans.iter().any(|span| span["to"]["revision"] == revision).then_some(()).ok_or(listed)
         })
         .await;
-        save(self.0.path(), &folder.join("location"));
-        fs::write(folder.join("identity.txt"), format!("{SECRET_KEY}\n"))
-            .expect("the key is written");
+    }
+
+    /// Writes the secret key into `folder`, and returns the path of the file.
+    fn write_identity(folder: &Path) -> PathBuf {
+        let path = folder.join("identity.txt");
+        fs::write(&path, format!("{SECRET_KEY}\n")).expect("the key is written");
+        path
     }
 }
 

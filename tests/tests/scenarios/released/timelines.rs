@@ -1,0 +1,85 @@
+//! A backup location of a release with four clusters: the first one, its heir, a copy of the first one, and an unrelated one.
+
+use std::fs;
+
+use kvorum_testkit::{Cluster, eventually};
+
+use super::location::{Location, RECIPIENT};
+use super::{CLUSTERS, Release, answers};
+
+const NAMES: [&str; 4] = ["first", "heir", "copy", "unrelated"];
+
+fn unpacked(release: Release) -> Location {
+    Location::at(release, "timelines/location")
+}
+
+/// The id of the cluster with one of [`NAMES`].
+fn id(release: Release, name: &str) -> String {
+    let ids = release.text("timelines/ids.txt");
+    let id = ids.lines().find_map(|line| line.strip_prefix(name));
+    id.expect("the cluster is listed").trim().to_owned()
+}
+
+async fn assert_has_data(release: Release, cluster: &Cluster, name: &str) {
+    let data = answers::data(&cluster.endpoint(0)).await.unwrap();
+    assert_eq!(data, release.text(&format!("timelines/{name}.txt")), "{name}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_cluster_in_the_location_of_a_release_is_restored_by_its_id() {
+    for release in CLUSTERS {
+        let location = unpacked(release);
+        for name in NAMES {
+            let cluster = location.restored(&["--backup-cluster", &id(release, name)]).await;
+            assert_has_data(release, &cluster, name).await;
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_takes_the_heir_only_once_the_other_clusters_of_a_release_are_gone() {
+    for release in CLUSTERS {
+        let location = unpacked(release);
+        let data_dir = tempfile::tempdir().unwrap();
+        let flags = ["--data-dir", data_dir.path().to_str().unwrap()];
+        let refusal = location.tool("restore", &flags).unwrap_err();
+        for name in ["heir", "copy", "unrelated"] {
+            assert!(refusal.contains(&id(release, name)), "{name} is not named: {refusal}");
+        }
+
+        let others = ["copy", "unrelated"].map(|name| id(release, name));
+        for folder in fs::read_dir(location.folder.path()).unwrap().map(Result::unwrap) {
+            if others.iter().any(|id| folder.file_name().to_str().unwrap().starts_with(id)) {
+                fs::remove_dir_all(folder.path()).unwrap();
+            }
+        }
+        assert_has_data(release, &location.restored(&[]).await, "heir").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_automatic_restore_follows_the_heir_that_a_release_has_recorded() {
+    for release in CLUSTERS {
+        let location = unpacked(release);
+        let flags = [
+            format!("--restore-from={}", location.url()),
+            format!("--backup-url={}", location.url()),
+            format!("--backup-identity={}", location.identity),
+            format!("--backup-recipients={RECIPIENT}"),
+            format!("--backup-cluster={}", id(release, "first")),
+            format!("--restore-ignore={}", id(release, "copy")),
+        ];
+        let mut cluster = Cluster::of(1).as_processes().autopilot().flags(flags).start().await;
+        let endpoint = cluster.endpoint(0);
+        assert_eq!(endpoint.get("owner").await.unwrap().as_deref(), Some("heir"));
+        assert_eq!(endpoint.get("keys/first").await.unwrap().as_deref(), Some("first"));
+
+        // The new cluster uploads beside the four of the release, and is restored from there.
+        let header = endpoint.put("owner", "upgraded").await.unwrap().header.unwrap();
+        eventually("a backup", async || cluster.client().save_backup().await).await;
+        cluster.stop(0).await;
+        let new_id = format!("{:x}", header.cluster_id);
+        let restored = location.restored(&["--backup-cluster", &new_id]).await;
+        assert_eq!(restored.endpoint(0).get("owner").await.unwrap().as_deref(), Some("upgraded"));
+    }
+}
