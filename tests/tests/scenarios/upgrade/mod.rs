@@ -8,6 +8,7 @@ mod layouts;
 mod levels;
 mod pauses;
 mod versions;
+mod witness;
 
 use kvorum_testkit::{Cluster, Registers, eventually, seed};
 

@@ -46,6 +46,11 @@ impl Versions {
         self.old_version >= numbers("0.3.0")
     }
 
+    /// True if the release has `--witness-url`.
+    pub fn old_has_witness(&self) -> bool {
+        self.old_version >= numbers("0.4.0")
+    }
+
     /// True if the release is known to support a level.
     pub fn old_supports(&self, level: u32) -> bool {
         self.old_version >= numbers(first_version(level))
