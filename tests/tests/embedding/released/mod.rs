@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `deprecated` | the items of 0.1.0 and 0.2.0 that are deprecated since, on a running member |
 //! | `items`, `methods`, `messages` | the variants, fields, methods and traits of every such type in 0.3.0 |
+//! | `witness` | the types with which a program for 0.4.0 implements the location of a witness |
 //!
 //! Never change a line here to make it compile: the same error breaks a program. A release adds its new items.
 
@@ -19,3 +20,4 @@ mod deprecated;
 mod items;
 mod messages;
 mod methods;
+mod witness;
