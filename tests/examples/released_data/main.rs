@@ -370,7 +370,10 @@ async fn leave_standing(cluster: &Cluster, endpoint: &Endpoint) {
 }
 
 async fn back_up(endpoint: &Endpoint) -> Vec<u8> {
-    let asked = endpoint.maintenance().snapshot(pb::SnapshotRequest {}).await;
+    let mut request = tonic::Request::new(pb::SnapshotRequest {});
+    let format = "kvorum".parse().expect("a valid header value");
+    request.metadata_mut().insert("kvorum-snapshot-format", format);
+    let asked = endpoint.maintenance().snapshot(request).await;
     let (mut stream, mut bytes) = (asked.expect("a backup begins").into_inner(), Vec::new());
     while let Some(message) = stream.message().await.expect("the backup goes on") {
         bytes.extend_from_slice(&message.blob);
