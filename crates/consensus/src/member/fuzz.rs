@@ -38,9 +38,9 @@ use crate::peers::messages::{
     Entry, Node, Payload, TypeConfig, Vote, codec, compression, log_id, membership,
 };
 use crate::peers::{Addresses, Greeter, Peers};
-use crate::raft::{RoundTrips, SyncReports};
 use crate::raft::adapters::{Network, NetworkFactory};
 use crate::raft::witness::Witness;
+use crate::raft::{RoundTrips, SyncReports};
 use crate::storage::{ApplierHandle, checkpoints, snapshot_receive};
 
 /// Number of appends that [`answers`] sends.

@@ -85,8 +85,9 @@ impl<E: Environment> PeerService<E> {
         pending: mpsc::Sender<Outgoing<E::Runtime>>,
         connection: &Connection,
     ) -> Result<(), CodecError> {
+        let mut leader_vote = None;
         while let Ok(Some(message)) =
-            rx.receive_with_progress(self.progress_reporter(&pending)).await
+            rx.receive_with_progress(self.progress_reporter(&pending, leader_vote)).await
         {
             *connection.received_at.lock() = self.raft.now();
             let (id, append) = match codec::decode(message)? {
@@ -96,7 +97,7 @@ impl<E: Environment> PeerService<E> {
                     let committed = notice.leader_commit.map(codec::position_from_wire);
                     if let Some(entry) = committed.filter(|_| committed > self.raft.log.committed())
                     {
-                        self.commit(vote, entry);
+                        self.feed_heartbeat(vote, Some(entry));
                     }
                     connection.record_report(notice.leader_synced);
                     continue;
@@ -106,6 +107,7 @@ impl<E: Environment> PeerService<E> {
             connection.record_report(append.leader_synced);
             let request = codec::append_from_wire::<E::Runtime>(append)?;
             let vote = request.vote;
+            leader_vote = Some(vote);
             let prev = request.prev_log_id.as_ref().map(position);
             let last = request.entries.last().map(Entry::position).or(prev);
             // Closed without an answer: the peer tries again.
@@ -118,9 +120,12 @@ impl<E: Environment> PeerService<E> {
     }
 
     /// Reports the progress of one message that arrives in parts, once in a heartbeat interval at most.
+    ///
+    /// The parts also count as a heartbeat of the leader with `leader_vote`, since they may fill the link and hold up the real ones.
     fn progress_reporter(
         &self,
         outgoing: &mpsc::Sender<Outgoing<E::Runtime>>,
+        leader_vote: Option<Vote>,
     ) -> impl FnMut(usize) {
         let mut reported_at = None;
         let mut reported_bytes = 0;
@@ -132,8 +137,16 @@ impl<E: Environment> PeerService<E> {
                 reported_bytes = arrived_bytes;
                 // A full queue holds replies, which show progress as well.
                 drop(outgoing.try_send(Outgoing::Progress));
+                if let Some(vote) = leader_vote.filter(|vote| self.follows(vote)) {
+                    self.raft.leadership.heard_leader();
+                    self.feed_heartbeat(vote, None);
+                }
             }
         }
+    }
+
+    fn follows(&self, vote: &Vote) -> bool {
+        self.raft.voted_leader().is_some_and(|leader| leader.term == vote.leader_id.term)
     }
 
     async fn reply_to_appends(
@@ -174,14 +187,14 @@ impl<E: Environment> PeerService<E> {
                 && self.raft.log.committed() < Some(entry)
                 && self.raft.is_quorum_with(vote).await
             {
-                self.commit(vote, entry);
+                self.feed_heartbeat(vote, Some(entry));
             }
         }
     }
 
-    /// Tells Raft of a committed entry, by an empty append with the leader's vote.
-    fn commit(&self, vote: Vote, entry: Position) {
-        let leader_commit = Some(log_id(entry));
+    /// Hands Raft an empty append with the leader's vote, which may tell it of a committed entry.
+    fn feed_heartbeat(&self, vote: Vote, committed: Option<Position>) {
+        let leader_commit = committed.map(log_id);
         let mut request =
             AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit };
         if self.may_take(&mut request) {

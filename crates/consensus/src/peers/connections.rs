@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use kvorum_types::MemberId;
@@ -35,6 +35,8 @@ pub(crate) struct Peer<T: Transport> {
     pub(crate) confirmations: Semaphore,
     /// The first index whose entry the log still keeps for this peer.
     kept_from: AtomicU64,
+    /// True if the peer has reported progress on an append since [`Peer::take_progress`].
+    has_progressed: AtomicBool,
 }
 
 impl<T: Transport> Peer<T> {
@@ -44,6 +46,16 @@ impl<T: Transport> Peer<T> {
         self.forward.close();
         self.writes.close();
         self.repair.close();
+    }
+
+    /// Records that a further part of a long append has reached the peer.
+    pub(crate) fn record_progress(&self) {
+        self.has_progressed.store(true, Ordering::Relaxed);
+    }
+
+    /// True if a part of an append has reached the peer since the last call.
+    pub(crate) fn take_progress(&self) -> bool {
+        self.has_progressed.swap(false, Ordering::Relaxed)
     }
 
     /// Ends the peer's append stream if it still needs an entry up to `last`. False if that was requested before.
@@ -104,6 +116,7 @@ impl<T: Transport> Peers<T> {
             repair: calls(Channel::Forward),
             confirmations: Semaphore::new(ROUNDS_MAX),
             kept_from: AtomicU64::new(0),
+            has_progressed: AtomicBool::new(false),
         }
     }
 

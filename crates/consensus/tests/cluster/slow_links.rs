@@ -208,6 +208,48 @@ fn a_large_put_crosses_a_narrow_link_once() {
     });
 }
 
+#[test]
+fn a_large_put_crosses_a_narrow_link_once_as_the_first_append_of_a_connection() {
+    const VALUE_BYTES: usize = 600_000;
+    simulate(|| async {
+        let cluster = Cluster::announced(plan(3)).await;
+        cluster.network.narrow(NARROW);
+        let leader = cluster.leader().await;
+        let follower = cluster.other_than(leader);
+        let bytes = count_appended_bytes(&cluster.network, follower);
+        let put = async { cluster.node(leader).put("large", &noise(1, VALUE_BYTES)).await };
+        let reset = async {
+            sleep(Duration::from_millis(100)).await;
+            cluster.network.reset(leader, follower.id);
+        };
+        futures_util::future::join(put, reset).await.0.expect("a put");
+        cluster.agree().await;
+        let sent_count = bytes.load(Ordering::Relaxed) / VALUE_BYTES;
+        assert_eq!(sent_count, 2, "once before the reset, and once after it");
+        cluster.stop().await;
+    });
+}
+
+/// On a real link, the append fills a queue, and the control connection waits for retransmissions.
+#[test]
+fn an_append_that_crowds_out_the_heartbeats_costs_no_election() {
+    simulate(|| async {
+        let cluster = Cluster::announced(plan(3)).await;
+        cluster.network.narrow(NARROW);
+        let leader = cluster.leader().await;
+        let term = newest_term(&cluster);
+        let involves_leader = move |from, to| from == leader || to == leader;
+        cluster.network.set_filter(move |from, to, channel, _| {
+            channel != Channel::Control || !involves_leader(from, to)
+        });
+        cluster.node(leader).put("large", &noise(1, 600_000)).await.expect("a put");
+        cluster.network.clear_filter();
+        cluster.all_serve().await;
+        assert_eq!(newest_term(&cluster), term);
+        cluster.stop().await;
+    });
+}
+
 /// The second put fills the socket for longer than the first has time left.
 #[test]
 fn a_large_put_does_not_delay_the_commit_of_the_one_before() {

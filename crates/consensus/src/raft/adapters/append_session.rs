@@ -88,9 +88,19 @@ pub(super) struct AppendLink<T: Transport> {
 }
 
 impl<T: Transport> AppendLink<T> {
-    async fn connect<R: Runtime>(&self) -> io::Result<AppendPipe<GreetingTx<T::Tx>>> {
+    /// Opens a connection for `first` and the appends after it.
+    async fn connect<R: Runtime>(
+        &self,
+        first: &AppendEntriesRequest<TypeConfig<R>>,
+    ) -> io::Result<AppendPipe<GreetingTx<T::Tx>>> {
         let AppendLink { peers, sync_reports, .. } = self;
-        let (tx, rx) = peers.dialer.connect::<R>(self.to, Channel::Append).await?;
+        let (mut tx, rx) = peers.dialer.connect::<R>(self.to, Channel::Append).await?;
+        if !first.entries.is_empty() {
+            // A follower reports no progress before it has judged the greeting in a whole message. So that message must be short.
+            let vote = Some(codec::vote_to_wire(&first.vote));
+            let opening = peer::AppendRequest { vote, ..peer::AppendRequest::default() };
+            codec::send(&mut tx, Body::AppendRequest(opening)).await?;
+        }
         let replies = append_replies(self.to, rx, peers.warnings.clone());
         let notices = Notices::new(self.to, sync_reports.clone());
         Ok(AppendPipe { sender: Sender::Idle(tx), replies, notices })
@@ -204,8 +214,8 @@ where
                 Some(input) => input.next().await,
                 None => None,
             };
-            if request.is_some() {
-                let connected = self.link.connect::<R>().await;
+            if let Some(first) = &request {
+                let connected = self.link.connect(first).await;
                 let pipe = connected.map_err(|error| unreachable(&error))?;
                 *self.link.pipe.get_mut() = Some(pipe);
             }
@@ -288,7 +298,10 @@ where
     }
 
     fn answered(&mut self, id: u64, reply: peer::AppendReply) -> Option<Appended<R>> {
-        // A progress report, whose id is 0, or the reply to an append of an earlier stream, which nobody waits for any more.
+        if reply.outcome.is_none() && id == 0 {
+            self.link.peer.record_progress();
+        }
+        // The id 0, or the reply to an append of an earlier stream, which nobody waits for any more.
         if self.pending.front().is_none_or(|pending| id < pending.id) {
             return None;
         }

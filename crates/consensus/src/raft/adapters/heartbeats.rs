@@ -12,6 +12,8 @@
 //!
 //! openraft then judges a follower by the arrival of its last reply, as etcd does. That is safe, because nothing but the
 //! liveness of the leader rests on heartbeats: reads have [rounds](crate::raft::confirmation) of their own.
+//!
+//! A long append can fill a narrow link, so that heartbeats wait for retransmissions. Its progress reports then count as replies.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -58,9 +60,12 @@ impl Heartbeats {
         if self.in_flight.len() == HEARTBEATS_MAX {
             self.in_flight.pop_front();
         }
+        let peer = follower.peer.clone();
         self.in_flight.push_back(follower.call(request).boxed());
         let next = poll_fn(|context| self.take_newest(context).map_or(Poll::Pending, Poll::Ready));
-        match R::timeout(wait_max, next).await.ok().or(earlier) {
+        let answer = R::timeout(wait_max, next).await.ok().or(earlier);
+        let has_progressed = peer.take_progress();
+        match answer {
             Some((named, Ok(Body::AppendReply(mut reply)))) => {
                 // A conflict with an entry that openraft no longer assumes shows only that the follower is in touch.
                 if named != prev && matches!(reply.outcome, Some(Outcome::Conflict(_))) {
@@ -70,6 +75,7 @@ impl Heartbeats {
             }
             Some((_, Ok(_))) => Err(lost("the peer answered a heartbeat with another message")),
             Some((_, Err(error))) => Err(call_error(&error)),
+            None if has_progressed => Ok(Ok(prev)),
             None => Err(lost("the peer has not answered a heartbeat yet")),
         }
     }
