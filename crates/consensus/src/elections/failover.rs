@@ -114,7 +114,6 @@ impl<E: Environment> Elections<E> {
     /// Asks the other voters whether they have lost the leader too, and decides by their answers.
     async fn poll_voters(&self, followed: &Followed, failed: &BTreeSet<MemberId>) -> Action {
         let me = self.raft.id;
-        let asked_at = self.raft.now();
         let voter_sets = self.raft.voter_sets();
         let voters = self.raft.voters().into_iter().chain(self.raft.witness_id().map(|_| WITNESS));
         let others = voters.filter(|id| ![me, followed.leader].contains(id));
@@ -132,10 +131,7 @@ impl<E: Environment> Elections<E> {
                 electors.extend(answer);
             }
         };
-        let answered_by = asked_at + self.raft.longest_round_trip();
-        let time_limit =
-            answered_by.saturating_sub(self.raft.now()) + self.raft.heartbeat_interval() / 2;
-        drop(E::timeout(time_limit, Box::pin(rest)).await);
+        drop(E::timeout(self.raft.heartbeat_interval() / 2, Box::pin(rest)).await);
         decide(&voter_sets, &electors, failed)
     }
 

@@ -132,6 +132,25 @@ fn far_members_replace_a_killed_leader_and_take_it_back() {
 }
 
 #[test]
+fn near_members_replace_a_killed_leader_without_waiting_for_a_far_one() {
+    simulate(|| async {
+        let mut cluster = Cluster::announced(plan(5)).await;
+        let leader = cluster.leader().await;
+        let far = cluster.other_than(leader).id;
+        for id in cluster.ids().into_iter().filter(|id| *id != far) {
+            move_apart(&cluster.network, &[far, id]);
+        }
+        sleep(seconds(5)).await;
+        let term = newest_term(&cluster);
+        let killed_at = now();
+        drop(cluster.take(leader).kill().await);
+        eventually("an election", || newest_term(&cluster) > term).await;
+        assert!(now() - killed_at < ROUND_TRIP / 2, "after {:?}", now() - killed_at);
+        cluster.stop().await;
+    });
+}
+
+#[test]
 fn a_far_follower_reconnects_after_a_reset() {
     simulate(|| async {
         let cluster = far_cluster(plan(3)).await;
