@@ -1,6 +1,7 @@
 //! Transfers of the leadership: from a lost leader, on request, by priority, and away from a leader with a fault.
 
 mod automatic;
+mod backoff;
 mod failover;
 mod request;
 mod transfer;

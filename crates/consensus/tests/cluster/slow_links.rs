@@ -150,6 +150,34 @@ fn near_members_replace_a_killed_leader_without_waiting_for_a_far_one() {
     });
 }
 
+/// Both start at the same moment, and the third member is not there to break a tie.
+#[test]
+fn two_far_members_of_three_seldom_split_their_votes() {
+    const ELECTIONS: u64 = 20;
+    simulate(|| async {
+        let mut cluster = far_cluster(plan(3)).await;
+        drop(cluster.take(MemberId(3)).kill().await);
+        cluster.all_serve().await;
+        let first_term = newest_term(&cluster);
+        for _ in 0..ELECTIONS {
+            let mut disks = Vec::new();
+            for id in [1, 2].map(MemberId) {
+                disks.push((id, cluster.take(id).kill().await));
+            }
+            for (id, disk) in disks {
+                cluster.restart(id, disk).await;
+            }
+            while !cluster.nodes.iter().any(|node| node.member.status().is_leader) {
+                sleep(seconds(1)).await;
+            }
+            cluster.all_serve().await;
+        }
+        let term_count = newest_term(&cluster) - first_term;
+        assert!(term_count < 3 * ELECTIONS, "{ELECTIONS} elections took {term_count} terms");
+        cluster.stop().await;
+    });
+}
+
 #[test]
 fn a_far_follower_reconnects_after_a_reset() {
     simulate(|| async {

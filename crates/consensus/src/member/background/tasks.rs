@@ -61,6 +61,7 @@ pub(crate) fn spawn_all<E: Environment>(
     };
     raft.spawn(removal.run());
     raft.spawn(elections.clone().run_failovers());
+    raft.spawn(elections.clone().run_backoff());
     raft.spawn(elections.clone().run_handovers());
     raft.spawn(health.clone().watch_disks());
     let fetcher = Arc::new(Fetcher {
