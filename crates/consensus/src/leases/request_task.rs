@@ -12,7 +12,7 @@ use kvorum_proto::peer::message::Body;
 use kvorum_proto::peer::{LeaseReply, LeaseRequest};
 use kvorum_types::LeaseId;
 use openraft::async_runtime::Select2;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, oneshot};
 
 use super::Leases;
 use super::lease_deadlines::Renewed;
@@ -57,34 +57,54 @@ impl<E: Environment> Leases<E> {
         }
     }
 
-    /// Handles pending requests until the member stops.
+    /// Handles pending requests until the member stops. Batches overlap, so a keep-alive waits for no earlier round trip.
     pub(crate) async fn run_requests(self: Arc<Self>) {
-        let in_flight = Arc::new(Semaphore::new(ROUNDS_MAX));
+        let permits = Arc::new(Semaphore::new(ROUNDS_MAX));
+        let mut last_batch = None;
         loop {
-            let mut is_confirmation_due = self.wait_for_work().await;
+            let is_due = self.wait_for_work().await;
+            // A batch in flight confirms the lease clock by itself.
+            let mut needs_batch = is_due && permits.available_permits() == ROUNDS_MAX;
             // The semaphore is never closed.
-            while let Ok(permit) = in_flight.clone().acquire_owned().await {
+            while let Ok(permit) = permits.clone().acquire_owned().await {
                 let taken_at = self.deadlines.clocks.now();
                 let batch = self.requests.take();
-                let leads = self.raft.leading_term().is_some();
-                if batch.is_empty() && !(leads && is_confirmation_due) {
+                if !std::mem::take(&mut needs_batch) && batch.is_empty() {
                     break;
                 }
-                if leads {
-                    // One batch at a time, because each confirms that all earlier keep-alives are answered.
-                    let answers = self.answer_own_batch(&batch, taken_at).await;
-                    is_confirmation_due = answers.is_none() && self.deadlines.needs_confirmations();
-                    self.finish(batch, answers).await;
-                } else {
-                    // Round trips overlap, so a keep-alive need not wait for the answer to an earlier one.
-                    let this = self.clone();
-                    self.raft.spawn(async move {
-                        let answers = this.forward_batch(&batch).await;
-                        this.finish(batch, answers).await;
-                        drop(permit);
-                    });
-                }
+                let (in_flight, ended) = oneshot::channel();
+                let previous = last_batch.replace(ended);
+                let this = self.clone();
+                self.raft.spawn(async move {
+                    this.handle(batch, taken_at, previous).await;
+                    drop((in_flight, permit));
+                });
             }
+        }
+    }
+
+    /// Answers a batch that was taken at `taken_at`, and may be empty. `previous` is closed when the batch before it has ended.
+    async fn handle(
+        self: &Arc<Self>,
+        batch: Batch,
+        taken_at: Moment,
+        previous: Option<oneshot::Receiver<()>>,
+    ) {
+        if self.raft.leading_term().is_none() {
+            let answers = if batch.is_empty() { None } else { self.forward_batch(&batch).await };
+            return self.finish(batch, answers).await;
+        }
+        let arrived = batch.first_arrival().unwrap_or(taken_at.elapsed);
+        let covered = Moment { elapsed: batch.cut_at().unwrap_or(taken_at.elapsed), ..taken_at };
+        let answers = self.answer_as_leader(&batch.to_request(), arrived).await;
+        let is_answered = answers.is_some();
+        self.finish(batch, answers).await;
+        // A confirmation says that all earlier keep-alives have had their turn.
+        if let Some(previous) = previous {
+            drop(previous.await);
+        }
+        if is_answered {
+            self.deadlines.confirm(covered);
         }
     }
 
@@ -115,15 +135,6 @@ impl<E: Environment> Leases<E> {
         };
         let woken = E::select2(pin!(self.requests.wait_for_work()), pin!(confirmation_due)).await;
         matches!(woken, Select2::Second(()))
-    }
-
-    /// Answers the clients of this leader, and confirms its lease clock. The batch was taken at `taken_at`, and may be empty.
-    async fn answer_own_batch(&self, batch: &Batch, taken_at: Moment) -> Option<LeaseReply> {
-        let arrived = batch.first_arrival().unwrap_or(taken_at.elapsed);
-        let reply = self.answer_as_leader(&batch.to_request(), arrived).await?;
-        let elapsed = batch.cut_at().unwrap_or(taken_at.elapsed);
-        self.deadlines.confirm(Moment { elapsed, ..taken_at });
-        Some(reply)
     }
 
     /// Asks the leader for the answers to a batch.

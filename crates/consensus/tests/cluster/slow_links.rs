@@ -88,6 +88,22 @@ fn far_members_keep_their_leader_and_serve_every_kind_of_request() {
 }
 
 #[test]
+fn a_keep_alive_at_a_far_leader_does_not_wait_for_an_earlier_one() {
+    simulate(|| async {
+        let cluster = far_cluster(plan(3)).await;
+        let leader = &cluster.node(cluster.leader().await).member;
+        grant(leader, 1, 5).await.expect("a grant");
+        for pause_millis in [0, 100, 300, 500, 700] {
+            sleep(Duration::from_millis(pause_millis)).await;
+            let sent_at = now();
+            assert_eq!(leader.keep_alive(LeaseId(1)).await, Ok(5));
+            assert!(now() - sent_at < ROUND_TRIP * 3 / 2, "after {:?}", now() - sent_at);
+        }
+        cluster.stop().await;
+    });
+}
+
+#[test]
 fn a_sudden_distance_costs_no_election() {
     simulate(|| async {
         let cluster = Cluster::announced(plan(3)).await;
