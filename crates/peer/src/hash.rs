@@ -28,7 +28,7 @@ const REPORT_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// Time limit for a report with a check of the member's progress.
 const CHECKED_REPORT_TIME_MAX: Duration =
-    PROGRESS_CHECK_TIME_MAX.saturating_add(Duration::from_secs(1));
+    PROGRESS_CHECK_TIME_MAX.saturating_mul(2).saturating_add(Duration::from_secs(1));
 
 /// Asks a member for a report. One before version 0.3.0 closes the connection.
 pub async fn ask_report(

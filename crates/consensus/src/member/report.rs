@@ -24,7 +24,7 @@ use super::components::Components;
 use super::handle::Member;
 use crate::environment::Environment;
 
-/// The time limit of [`Member::checked_report`].
+/// The time limit for a member's check of its progress. Two round trips come on top of it, which at most double it.
 pub const PROGRESS_CHECK_TIME_MAX: Duration = Duration::from_secs(2);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -188,7 +188,12 @@ impl<E: Environment> Member<E> {
             }
             has_read_index = true;
         };
-        if E::timeout(PROGRESS_CHECK_TIME_MAX, Box::pin(join(checking, asking))).await.is_ok() {
+        // A follower's read barrier takes two round trips.
+        let travel_time = PROGRESS_CHECK_TIME_MAX.min(2 * self.inner.raft.longest_round_trip());
+        if E::timeout(PROGRESS_CHECK_TIME_MAX + travel_time, Box::pin(join(checking, asking)))
+            .await
+            .is_ok()
+        {
             return Progress::Current;
         }
         // The check has timed out: name the first stage that has not moved at all.

@@ -5,7 +5,7 @@ pub struct ReportRequest {
     /// If not 0, the member that uploads the backups makes a full one, once for each such number.
     #[prost(fixed64, tag = "1")]
     pub backup_request: u64,
-    /// True to ask for `raft`, which takes up to two seconds.
+    /// True to ask for `raft`, which takes up to two seconds and two round trips.
     #[prost(bool, tag = "2")]
     pub checks_progress: bool,
 }

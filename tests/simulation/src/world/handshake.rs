@@ -19,7 +19,7 @@ use crate::runtime::SimRuntime;
 /// The time limit for the answer to a newcomer.
 const JOIN_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// The time limit for a report or a hash.
+/// The time limit for a report or a hash, without the round trips of the connection and of the answer.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(3);
 
 /// The transport of one run of a member.
@@ -80,7 +80,9 @@ impl Endpoint {
             self.world.travel((at, self.machine), (self.machine, at)).await;
             reply
         };
-        SimRuntime::timeout(ANSWER_TIME_MAX, asking.boxed()).await.ok()?
+        SimRuntime::timeout(ANSWER_TIME_MAX + 4 * self.world.profile().round_trip(), asking.boxed())
+            .await
+            .ok()?
     }
 
     async fn connect_at(&self, to: MemberId, url: &str, channel: Channel) -> io::Result<(Tx, Rx)> {
