@@ -1,6 +1,6 @@
 //! The status, hashes and leadership of this member.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use kvorum_mvcc::{HashResult, Read, View};
@@ -18,6 +18,9 @@ use crate::api::grpc::call::Call;
 use crate::api::grpc::context::{Context, Permit};
 use crate::api::grpc::wire::reply::frame;
 use crate::config::version::{self, VERSIONS};
+
+/// The time after the start of a transfer until which `MoveLeader` waits for the new leader's first read. etcdctl waits 5 s.
+const MOVE_WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// The status of this member. Works without a leader.
 pub(crate) async fn status(call: Call<'_>) -> Result<Bytes, CallError> {
@@ -93,12 +96,13 @@ pub(crate) async fn move_leader(call: Call<'_>) -> Result<Bytes, CallError> {
     }
     // A transfer from the leader to itself is already done.
     if target != own {
+        let deadline = tokio::time::Instant::now() + MOVE_WAIT_MAX;
         let member = context.member.clone();
         let permit = call.permit.clone();
         context.on_core(async move { member.transfer_leadership(&permit, target).await }).await?;
         // The new leader has won its election. Wait until a majority has confirmed it, so that the next call finds a
         // usable leader. If that takes too long, it leads nevertheless.
-        let _ = context.read_barrier().await;
+        let _ = tokio::time::timeout_at(deadline, context.read_barrier()).await;
     }
     frame(&MoveLeaderResponse::default())
 }
