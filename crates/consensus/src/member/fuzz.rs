@@ -252,7 +252,8 @@ impl Transport for Script {
         channel: Channel,
     ) -> io::Result<(Asking, Answering)> {
         let asked = Arc::new(Semaphore::new(0));
-        let question_count = if channel == Channel::Append { APPENDS as u32 } else { 1 };
+        // An empty append opens the connection for the others.
+        let question_count = if channel == Channel::Append { 1 + APPENDS as u32 } else { 1 };
         let answers = self.0.clone().into_iter();
         Ok((Asking(asked.clone()), Answering { asked, question_count, answers }))
     }
