@@ -161,7 +161,7 @@ impl<T: Transport> Target<T> {
         };
         self.connection_count.fetch_add(1, Ordering::AcqRel);
         let pending = SharedReplies::default();
-        let (ended_tx, ended) = oneshot::channel::<()>();
+        let (ended_tx, ended): (oneshot::Sender<()>, _) = oneshot::channel();
         let receiving = pending.clone();
         spawn::<R>(async move {
             receive_replies(self.to, rx, &receiving, &self.dialer.greeter.warnings).await;
