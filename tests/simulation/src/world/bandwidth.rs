@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::nanos;
-use super::network::Way;
+use crate::machine_id::MachineId;
 
 /// The longest wait in the queue in front of a link.
 const QUEUE_TIME_MAX: Duration = Duration::from_millis(200);
@@ -17,8 +17,8 @@ const QUEUE_TIME_MAX: Duration = Duration::from_millis(200);
 pub(super) struct Bandwidth {
     /// None: no limit.
     pub(super) bytes_per_second: Option<u64>,
-    /// The time at which each link will have carried all bytes that were sent so far.
-    busy_until: BTreeMap<Way, u64>,
+    /// The time at which each link, by sender and receiver, will have carried all bytes that were sent so far.
+    busy_until: BTreeMap<(MachineId, MachineId), u64>,
 }
 
 impl Bandwidth {
@@ -29,7 +29,7 @@ impl Bandwidth {
     }
 
     /// Puts a message on a link, and returns the time that it waits in the link's queue.
-    pub(super) fn enqueue(&mut self, way: Way, bytes: usize, now: u64) -> u64 {
+    pub(super) fn enqueue(&mut self, way: (MachineId, MachineId), bytes: usize, now: u64) -> u64 {
         let transfer_time = self.time_for(bytes);
         let busy_until = self.busy_until.entry(way).or_default();
         let backlog = busy_until.saturating_sub(now);
