@@ -15,6 +15,7 @@
 use std::time::Duration;
 
 use kvorum_consensus::ReadBarrierError;
+use kvorum_proto::errors::EtcdError;
 use tokio::time::timeout;
 use tracing::warn;
 
@@ -50,6 +51,10 @@ impl Context {
                     }
                 }
             }
+        }
+        // A member that has deleted its state to make space for a snapshot has nothing to fall back to.
+        if self.member.0.reader().store().is_discarded() {
+            return Err(EtcdError::NoLeader.into());
         }
         if let Some(suppressed) = self.telemetry.warnings.pass("read without a quorum") {
             warn!(
