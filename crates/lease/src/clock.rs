@@ -2,14 +2,14 @@
 //!
 //! A keep-alive needs a read barrier. So while no barrier succeeds, for example without a quorum, clients cannot renew
 //! their leases, and that time must not count against them. A leader cannot know that an outage has begun until later, so
-//! the clock has two readings:
+//! the clock shows two times:
 //!
-//! - [`LeaseClock::now`] assumes that there is no outage. TTLs begin at this reading, which can only make them longer.
-//! - [`LeaseClock::confirmed`] is the time up to which all keep-alives have been answered. Leases expire by this reading,
+//! - [`LeaseClock::now`] assumes that there is no outage. TTLs begin at this time, which can only make them longer.
+//! - [`LeaseClock::confirmed`] is the time up to which all keep-alives have been answered. Leases expire by this time,
 //!   so an expiry needs a barrier that began after the deadline.
 //!
 //! If no barrier succeeds for too long, that is an **outage**. The next successful barrier ends it, and the clock resumes
-//! at the confirmed reading. For example, with an outage limit of 1 s:
+//! at the confirmed time. For example, with an outage limit of 1 s:
 //!
 //! | real time | event | `now` | `confirmed` |
 //! |---|---|---|---|
@@ -82,19 +82,19 @@ impl LeaseClock {
         self.confirmed.awake = self.confirmed.awake.max(moment.awake);
     }
 
-    /// The reading from which a TTL that begins now is counted. It stands still once an outage is certain.
+    /// The lease time from which a TTL that begins now is counted. It stands still once an outage is certain.
     pub fn now(&mut self, now: Moment) -> Duration {
         let elapsed = self.advance(now).saturating_sub(self.overdue(now));
-        self.reading_at(elapsed).max(self.confirmed())
+        self.time_at(elapsed).max(self.confirmed())
     }
 
-    /// The reading up to which leases may expire.
+    /// The lease time up to which leases may expire.
     pub fn confirmed(&self) -> Duration {
-        self.reading_at(self.confirmed.elapsed)
+        self.time_at(self.confirmed.elapsed)
     }
 
-    /// The reading at a time of [`Moment::elapsed`]. For a time before the end of the last outage it is too low.
-    pub fn reading_at(&self, elapsed: Duration) -> Duration {
+    /// The lease time at a given [`Moment::elapsed`]. For a time before the end of the last outage it is too low.
+    pub fn time_at(&self, elapsed: Duration) -> Duration {
         elapsed.saturating_sub(self.paused)
     }
 

@@ -22,7 +22,7 @@
 //! again, or the rest stored in its checkpoint, plus an election timeout. A lease can therefore live too long, but
 //! never too short.
 //!
-//! All deadlines are readings of the [`LeaseClock`], which pauses during an outage. After an outage, clients need a moment to
+//! All deadlines are times on the [`LeaseClock`], which pauses during an outage. After an outage, clients need a moment to
 //! reconnect. So each lease gets a **grace period** ([`Deadlines::grant_grace`]), but only once for each renewal: otherwise
 //! repeated outages would keep an abandoned lease alive for ever.
 //!

@@ -59,7 +59,7 @@ pub async fn write_forced(folder: &Path) {
     cluster.take("m1").kill();
     cluster.take("m2").kill();
 
-    // Without a quorum, `m0` cannot add the newcomer. The newcomer only saves that `m0` has data.
+    // Without a quorum, `m0` cannot add the joining member, which only saves that `m0` has data.
     let listed = format!("--initial-cluster=m0={},m3={}", peer_url("m0"), peer_url("m3"));
     cluster.wait_for_page("m0", "/metrics", "\netcd_server_has_leader 0").await;
     cluster.launch("m3", &[&AUTOPILOT[..], &[&listed]].concat());
@@ -88,7 +88,7 @@ pub async fn write_forced(folder: &Path) {
     save_folders(&cluster, &["m0", "m1", "m2", "m3"], folder);
 }
 
-/// Writes a backup location with four clusters: the first one, its heir, a copy of the first one, and an unrelated one.
+/// Writes a backup location with four clusters: the first, its successor, a copy of the first, and an unrelated one.
 pub async fn write_timelines(folder: &Path) {
     let location = Location::new();
     let uploads = location.flags();

@@ -57,7 +57,7 @@ pub(crate) struct LeaseDeadlines {
 }
 
 pub(super) struct State {
-    /// The deadlines, as readings of `clock`.
+    /// The deadlines, as times on `clock`.
     pub(super) deadlines: Deadlines,
     pub(super) clock: LeaseClock,
     /// The term in which this member keeps the deadlines. None while it does not.
@@ -191,7 +191,7 @@ impl LeaseDeadlines {
             }
             let view = self.reader.leases();
             let now = self.lease_time(&mut state);
-            let arrived = state.clock.reading_at(arrived);
+            let arrived = state.clock.time_at(arrived);
             for id in ids {
                 let renewal = state.deadlines.renew(*id, arrived, now, &view);
                 debug_assert_ne!(

@@ -17,7 +17,7 @@ fn clock() -> LeaseClock {
 }
 
 /// The present and the confirmed reading, in milliseconds.
-fn readings(clock: &mut LeaseClock, now: Moment) -> [u128; 2] {
+fn times_in_ms(clock: &mut LeaseClock, now: Moment) -> [u128; 2] {
     [clock.now(now).as_millis(), clock.confirmed().as_millis()]
 }
 
@@ -26,21 +26,21 @@ fn time_is_confirmed_up_to_the_start_of_the_last_barrier() {
     let mut clock = clock();
     assert!(!clock.record_barrier(at(11_000)), "the limit itself is no outage");
     clock.confirm(at(10_200));
-    assert_eq!(readings(&mut clock, at(11_500)), [11_500, 10_200]);
+    assert_eq!(times_in_ms(&mut clock, at(11_500)), [11_500, 10_200]);
 }
 
 #[test]
 fn an_outage_counts_from_the_last_confirmation() {
     let mut clock = clock();
-    assert_eq!(readings(&mut clock, at(10_500)), [10_500, 10_000]);
-    assert_eq!(readings(&mut clock, at(25_000)), [11_000, 10_000]);
+    assert_eq!(times_in_ms(&mut clock, at(10_500)), [10_500, 10_000]);
+    assert_eq!(times_in_ms(&mut clock, at(25_000)), [11_000, 10_000]);
     assert!(clock.record_barrier(at(30_000)));
     // The barrier that ends the outage began in it.
     clock.confirm(at(29_500));
-    assert_eq!(readings(&mut clock, at(30_000)), [10_000, 10_000]);
+    assert_eq!(times_in_ms(&mut clock, at(30_000)), [10_000, 10_000]);
     assert!(!clock.record_barrier(at(30_700)));
     clock.confirm(at(30_600));
-    assert_eq!(readings(&mut clock, at(30_700)), [10_700, 10_600]);
+    assert_eq!(times_in_ms(&mut clock, at(30_700)), [10_700, 10_600]);
 }
 
 #[test]
@@ -58,8 +58,8 @@ fn a_suspension_counts_towards_ttls_even_within_an_outage() {
 #[test]
 fn the_clock_waits_for_a_machine_whose_time_has_stepped_back() {
     let mut clock = clock();
-    assert_eq!(readings(&mut clock, at(10_500)), [10_500, 10_000]);
+    assert_eq!(times_in_ms(&mut clock, at(10_500)), [10_500, 10_000]);
     let stepped_back = Moment { elapsed: Duration::from_secs(4), ..at(10_600) };
     clock.confirm(stepped_back);
-    assert_eq!(readings(&mut clock, stepped_back), [10_500, 10_000]);
+    assert_eq!(times_in_ms(&mut clock, stepped_back), [10_500, 10_000]);
 }

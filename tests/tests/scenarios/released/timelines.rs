@@ -1,4 +1,4 @@
-//! A backup location of a release with four clusters: the first one, its heir, a copy of the first one, and an unrelated one.
+//! A backup location of a release with four clusters: the first, its successor, a copy of the first, and an unrelated one.
 
 use std::fs;
 

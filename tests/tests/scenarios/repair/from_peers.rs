@@ -112,7 +112,8 @@ async fn check(access: Access, endpoint: Endpoint, number: u64) {
 
 async fn download(endpoint: &Endpoint) -> Vec<u8> {
     let backup = crate::backup::saved::stream(endpoint).await;
-    let (mut chunks, mut bytes) = (backup.unwrap(), Vec::new());
+    let mut chunks = backup.unwrap();
+    let mut bytes = Vec::new();
     while let Some(chunk) = chunks.message().await.unwrap() {
         bytes.extend_from_slice(&chunk.blob);
     }
