@@ -1,13 +1,19 @@
 //! Spreads the elections of distant members, so that their votes do not split again and again.
 //!
 //! Two members split the vote if the second stands before the request of the first has reached it. Raft avoids that by a random
-//! timer, whose range must be much longer than that delay. openraft's range is fixed at half an election timeout. So after each
-//! vote, a member suspends that timer for a random number of round trips. Between near members this ends before the timer does.
+//! timer, whose range must be much longer than that delay. openraft's range is fixed at half an election timeout. So a member
+//! suspends that timer for a random number of round trips whenever another member's election may be in flight:
+//!
+//! - after it has lost its leader, because the voters then nominate a candidate (`failover`);
+//! - after it has seen a new term that has no leader yet.
+//!
+//! Between near members the pause ends before the timer does, so it has no effect.
 
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use openraft::async_runtime::Select2;
 use openraft::async_runtime::watch::WatchReceiver;
 
 use super::Elections;
@@ -25,22 +31,31 @@ impl<E: Environment> Elections<E> {
         let mut metrics = self.raft.openraft.server_metrics();
         let mut paused_term = self.raft.term();
         loop {
-            let term = self.raft.term();
-            if term == paused_term || self.raft.voted_leader().is_some() || !self.raft.is_admitted()
-            {
-                if metrics.changed().await.is_err() {
-                    return;
+            let is_new_election = self.raft.term() != paused_term
+                && self.raft.voted_leader().is_none()
+                && self.raft.is_admitted();
+            if !is_new_election {
+                match E::select2(pin!(metrics.changed()), pin!(self.leader_lost.notified())).await {
+                    Select2::First(Ok(())) => continue,
+                    Select2::First(Err(_)) => return,
+                    Select2::Second(()) => {}
                 }
-                continue;
             }
-            paused_term = term;
-            let timer = self.raft.openraft.runtime_config();
-            timer.elect(false);
-            let is_undecided = || self.raft.term() == term && self.raft.voted_leader().is_none();
-            let decided = async { while is_undecided() && metrics.changed().await.is_ok() {} };
-            drop(E::timeout(self.draw_pause(), pin!(decided)).await);
-            timer.elect(true);
+            paused_term = self.raft.term();
+            self.suspend_election_timer().await;
         }
+    }
+
+    /// Suspends Raft's election timer for a random pause, or until the term or its leader changes.
+    async fn suspend_election_timer(&self) {
+        let mut metrics = self.raft.openraft.server_metrics();
+        let election = || (self.raft.term(), self.raft.voted_leader().map(|leader| leader.id));
+        let before = election();
+        let changed = async { while election() == before && metrics.changed().await.is_ok() {} };
+        let timer = self.raft.openraft.runtime_config();
+        timer.elect(false);
+        drop(E::timeout(self.draw_pause(), pin!(changed)).await);
+        timer.elect(true);
     }
 
     fn draw_pause(&self) -> Duration {

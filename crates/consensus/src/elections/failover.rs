@@ -33,6 +33,8 @@ const RETRY_DELAY_MIN: Duration = Duration::from_millis(2);
 
 /// The failover attempts since the last contact with the leader.
 struct Attempts {
+    /// True once the leader was found to be lost.
+    has_begun: bool,
     delay: Duration,
     /// The nominated voters that did not start an election.
     failed: BTreeSet<MemberId>,
@@ -40,7 +42,7 @@ struct Attempts {
 
 impl Default for Attempts {
     fn default() -> Attempts {
-        Attempts { delay: RETRY_DELAY_MIN, failed: BTreeSet::new() }
+        Attempts { has_begun: false, delay: RETRY_DELAY_MIN, failed: BTreeSet::new() }
     }
 }
 
@@ -77,6 +79,10 @@ impl<E: Environment> Elections<E> {
             return silence_min - followed.silence;
         }
         if let Some(loss) = self.health.loss(&followed, silence_min).await {
+            if !attempts.has_begun {
+                attempts.has_begun = true;
+                self.leader_lost.notify_one();
+            }
             let leader = followed.leader;
             let term = followed.vote.leader_id.term;
             // Other voters run the same check, so this attempt is cancelled as soon as any of them succeeds.

@@ -8,6 +8,8 @@ mod transfer;
 
 use std::sync::Arc;
 
+use tokio::sync::Notify;
+
 use crate::environment::{Environment, Watchdog};
 use crate::health::Health;
 use crate::raft::RaftMember;
@@ -17,4 +19,6 @@ pub(crate) struct Elections<E: Environment> {
     pub(crate) raft: Arc<RaftMember<E>>,
     pub(crate) health: Arc<Health<E>>,
     pub(crate) watchdog: Arc<Watchdog>,
+    /// Notified once for each loss of the leader, when the failover begins.
+    pub(crate) leader_lost: Notify,
 }

@@ -103,11 +103,14 @@ impl<E: Environment> Health<E> {
 
     /// Judges whether the leader is lost. `silence_min` is the silence from which on it is.
     pub(crate) async fn loss(&self, followed: &Followed, silence_min: Duration) -> Option<Loss> {
-        let has_read = self.raft.now() >= *self.inbound.unread_until.lock();
-        if followed.silence >= silence_min && has_read {
+        let unread_time = self.inbound.unread_until.lock().saturating_sub(self.raft.now());
+        let time_until_silent = silence_min.saturating_sub(followed.silence).max(unread_time);
+        if time_until_silent.is_zero() {
             return Some(Loss::Silent);
         }
-        self.is_dead(followed.leader).await.then_some(Loss::Dead)
+        // Testing the port of a distant leader takes a round trip, which must not delay the evidence of its silence.
+        let is_dead = E::timeout(time_until_silent, Box::pin(self.is_dead(followed.leader))).await;
+        is_dead.unwrap_or(false).then_some(Loss::Dead)
     }
 
     /// True if none of a peer's connections to this member is open, and its port refuses a new one.

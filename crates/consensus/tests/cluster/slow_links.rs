@@ -132,17 +132,22 @@ fn far_members_bootstrap_and_elect_a_leader() {
     });
 }
 
+/// Regression test: Raft's election timers fired while the voters tested the leader's port or nominated a candidate, and split the vote.
 #[test]
-fn far_members_replace_a_killed_leader_and_take_it_back() {
+fn far_members_replace_a_killed_leader_in_one_term_and_take_it_back() {
     simulate(|| async {
         let mut cluster = far_cluster(plan(3)).await;
-        let leader = cluster.leader().await;
-        let term = newest_term(&cluster);
-        let disk = cluster.take(leader).kill().await;
-        cluster.all_serve().await;
-        cluster.restart(leader, disk).await;
-        cluster.all_serve().await;
-        assert_eq!(newest_term(&cluster), term + 1);
+        for round in 0..10 {
+            let leader = cluster.leader().await;
+            let term = newest_term(&cluster);
+            let disk = cluster.take(leader).kill().await;
+            cluster.all_serve().await;
+            cluster.restart(leader, disk).await;
+            cluster.all_serve().await;
+            assert_eq!(newest_term(&cluster), term + 1, "in round {round}");
+            // The restarted member measures its round trips.
+            sleep(seconds(5)).await;
+        }
         cluster.stop().await;
     });
 }
