@@ -101,7 +101,7 @@ impl<E: Environment> Member<E> {
     }
 
     /// Takes a read barrier, and ignores its failure.
-    #[deprecated(note = "use `read_barrier` or `read_barrier_within`")]
+    #[deprecated(note = "use `read_barrier` or `recovery_barrier`")]
     pub async fn wait_for_early_commits(&self) {
         let _ = self.read_barrier().await;
     }

@@ -198,6 +198,7 @@ pub use self::membership::autopilot::Orchestrator;
 pub use self::membership::{MemberChange, MemberChangeError, Reconfiguration};
 pub use self::peers::messages::SnapshotTraffic;
 pub use self::raft::{Leadership, Status};
+pub use self::reads::Freshness;
 pub use self::storage::{
     ApplyStats, Backup, BackupError, BackupFormat, BackupOptions, MinRate, RepairError,
     RepairWaiter, Repairs,

@@ -24,6 +24,7 @@ use crate::leases::TimeToLive;
 use crate::membership::{MemberChange, MemberChangeError, Reconfiguration};
 use crate::peers::messages::SnapshotTraffic;
 use crate::raft::{Leadership, Status};
+use crate::reads::Freshness;
 use crate::storage::{ApplyStats, Backup, BackupError, BackupOptions, Repairs, backup};
 use crate::writes::{ForwardCheck, MilestoneRecorder, Sender};
 
@@ -147,10 +148,27 @@ impl<E: Environment> Member<E> {
         self.inner.reads.barrier().await
     }
 
-    /// Like [`Member::read_barrier`], but fails with [`ReadBarrierError::Timeout`] unless a quorum confirms the leader within
-    /// `quorum_wait`. The time that this member then needs to apply the writes does not count, so a caller can tell a lost
-    /// quorum from a member that lags. May be called on any runtime.
-    pub async fn read_barrier_within(&self, quorum_wait: Duration) -> Result<(), ReadBarrierError> {
+    /// The read barrier for a backup or a hash, which must also work without a quorum. If no quorum confirms the leader within
+    /// `quorum_wait`, the member falls back to its own state; with zero, it asks no quorum. The time that the member needs to
+    /// apply the writes does not count, so a member that only lags never falls back. May be called on any runtime.
+    pub async fn recovery_barrier(
+        &self,
+        quorum_wait: Duration,
+    ) -> Result<Freshness, ReadBarrierError> {
+        let barrier = self.read_barrier_within(quorum_wait).await;
+        // A member that has deleted its state to make space for a snapshot has nothing to fall back to.
+        let has_state = !self.reader().store().is_discarded();
+        match barrier {
+            Ok(()) => Ok(Freshness::Linearizable),
+            Err(ReadBarrierError::Timeout) if has_state => Ok(Freshness::MayBeStale),
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn read_barrier_within(&self, quorum_wait: Duration) -> Result<(), ReadBarrierError> {
+        if quorum_wait.is_zero() {
+            return Err(ReadBarrierError::Timeout);
+        }
         if self.inner.raft.sole_member.decides_alone() {
             return self.read_barrier().await;
         }

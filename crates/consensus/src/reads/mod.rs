@@ -16,6 +16,15 @@ use crate::storage::Budget;
 
 pub(crate) use self::queue::Reads;
 
+/// How recent a member's state is known to be.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Freshness {
+    /// The state has every write that was acknowledged before the call.
+    Linearizable,
+    /// No quorum has answered, so the state may lack acknowledged writes.
+    MayBeStale,
+}
+
 /// Confirms the index that linearizable reads wait for, and that a starting member catches up with.
 pub(crate) struct ReadIndex<E: Environment> {
     pub(crate) raft: Arc<RaftMember<E>>,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use kvorum_consensus::{Channel, ReadBarrierError};
+use kvorum_consensus::{Channel, Freshness};
 use kvorum_proto::peer;
 use kvorum_proto::peer::message::Body;
 use kvorum_types::{LeaseId, MemberId};
@@ -328,7 +328,7 @@ fn a_lease_survives_while_its_keep_alives_wait_for_a_reported_entry() {
 }
 
 #[test]
-fn a_barrier_with_a_time_limit_fails_or_covers_a_put_that_a_follower_has_answered() {
+fn a_recovery_barrier_reports_staleness_or_covers_a_put_that_a_follower_has_answered() {
     simulate(|| async {
         let cluster = start(3).await;
         let [leader, follower, other] = roles(&cluster).await;
@@ -338,11 +338,11 @@ fn a_barrier_with_a_time_limit_fails_or_covers_a_put_that_a_follower_has_answere
         cluster.network.hold(follower.id, leader.id);
         syncs.open();
         put.await.expect("no panic").expect("a put");
-        let unconfirmed = timeout(2 * WHILE, leader.member.read_barrier_within(WHILE)).await;
-        assert_eq!(unconfirmed.expect("it ends"), Err(ReadBarrierError::Timeout));
+        let unconfirmed = timeout(2 * WHILE, leader.member.recovery_barrier(WHILE)).await;
+        assert_eq!(unconfirmed.expect("it ends"), Ok(Freshness::MayBeStale));
         assert_eq!(leader.get_here("new"), None);
         cluster.network.heal();
-        leader.member.read_barrier_within(WHILE).await.expect("a barrier");
+        assert_eq!(leader.member.recovery_barrier(WHILE).await, Ok(Freshness::Linearizable));
         assert_eq!(leader.get_here("new").as_deref(), Some("value"));
         cluster.stop().await;
     });
@@ -462,7 +462,7 @@ fn the_time_limit_of_a_barrier_does_not_count_the_wait_for_the_applier() {
         pause().await;
         let member = leader.member.clone();
         let read = spawn(async move {
-            member.read_barrier_within(WHILE).await.expect("a barrier");
+            assert_eq!(member.recovery_barrier(WHILE).await, Ok(Freshness::Linearizable));
             get_here(&member, "new")
         });
         sleep(2 * WHILE).await;

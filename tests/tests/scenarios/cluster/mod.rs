@@ -14,7 +14,7 @@ mod leaders;
 mod learners;
 mod moves;
 mod observers;
-mod recovery_reads;
+pub(crate) mod recovery_reads;
 mod removed;
 pub(crate) mod space;
 mod wipes;

@@ -15,7 +15,7 @@ use crate::operators::control;
 /// Makes the catch-up of a member take much longer than its first answer to a client.
 const REPLY_DELAY: Duration = Duration::from_millis(150);
 
-pub(super) fn may_be_stale<T>(response: &Response<T>) -> bool {
+pub(crate) fn may_be_stale<T>(response: &Response<T>) -> bool {
     response.metadata().get("kvorum-may-be-stale").is_some_and(|value| value == "true")
 }
 
@@ -30,7 +30,7 @@ async fn first_status(endpoint: &Endpoint) -> StatusResponse {
 }
 
 /// Checks that both hashes and a snapshot are answered, and marked as possibly stale.
-async fn assert_answered_as_stale(endpoint: &Endpoint) {
+pub(crate) async fn assert_answered_as_stale(endpoint: &Endpoint) {
     let mut maintenance = endpoint.maintenance();
     assert!(may_be_stale(&maintenance.hash(HashRequest {}).await.unwrap()));
     assert!(may_be_stale(&maintenance.hash_kv(HashKvRequest { revision: 0 }).await.unwrap()));
@@ -63,7 +63,7 @@ async fn without_a_quorum_snapshots_and_hashes_say_that_they_may_be_stale() {
     let save = format!("snapshot save {}", folder.path().join("backup").display());
     for line in ["endpoint hashkv", &save] {
         let said = control(&cluster, 0, line);
-        assert!(said.0 == 0 && said.2.contains("has no quorum"), "{said:?}");
+        assert!(said.0 == 0 && said.2.contains("reaches no quorum"), "{said:?}");
     }
     let logged = async || cluster.process(0).log().find("no quorum answers").ok_or("no warning");
     eventually("the warning", logged).await;
@@ -127,6 +127,46 @@ async fn the_status_of_a_restarted_member_waits_for_its_catch_up() {
         }
         assert!(status.header.unwrap().revision >= revision, "{status:?}");
         Ok(())
+    })
+    .await;
+}
+
+/// Regression test: the snapshot waited without a limit, and etcd's clients set no deadline for it.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_fails_at_a_restarted_member_that_cannot_catch_up() {
+    let builder = Cluster::of(3).on_faulty_disks().with_clocks().configure(|member| {
+        member.wal_options(kvorum_wal::Options { segment_bytes: 256 << 10, ..Default::default() })
+    });
+    let mut cluster = builder.start().await;
+    let leader = cluster.leader().await;
+    let stuck = (leader + 1) % 3;
+    cluster.kill(stuck);
+    for number in 0..10 {
+        let (key, value) = (format!("key{number}"), "x".repeat(1_000_000));
+        let put = async || cluster.endpoint(leader).put(key.clone(), value.clone()).await;
+        eventually("a put", put).await;
+    }
+    cluster.disk(stuck).set_capacity(Some(4 << 20));
+    cluster.launch(stuck).await;
+    let endpoint = cluster.endpoint(stuck);
+    eventually("a snapshot that times out", async || {
+        let mut maintenance = endpoint.maintenance();
+        let saving = maintenance.snapshot(SnapshotRequest {});
+        let passing_time = async {
+            loop {
+                tokio::time::sleep(Duration::from_secs(1)).await;
+                cluster.clock(stuck).leap(Duration::from_secs(30));
+            }
+        };
+        let saved = tokio::select! {
+            saved = saving => saved,
+            never = passing_time => never,
+        };
+        // On a busy machine the quorum may answer too late.
+        match saved {
+            Err(status) if status.message().contains("waiting for the applied index") => Ok(()),
+            other => Err(format!("{:?}", other.map(|response| may_be_stale(&response)))),
+        }
     })
     .await;
 }

@@ -13,6 +13,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::follower::Follower;
 use super::following::{hash, write_everything};
+use crate::cluster::recovery_reads::{assert_answered_as_stale, may_be_stale};
 
 /// Regression: writes at the new member failed, and its linearizable reads were stale.
 #[tokio::test(flavor = "multi_thread")]
@@ -45,6 +46,34 @@ async fn every_write_goes_to_the_source_and_is_answered_once_it_is_applied_here(
     new.compact(20).await.unwrap();
     assert_eq!(hash(new).await, hash(&source).await);
     assert_eq!(hash(&source).await.1, 20);
+}
+
+/// Regression test: they had only the writes that were replayed so far, and did not say so.
+#[tokio::test(flavor = "multi_thread")]
+async fn snapshots_and_hashes_have_the_sources_writes_or_say_that_they_may_be_stale() {
+    let mut cluster = Cluster::of(1).start().await;
+    let source = cluster.endpoint(0);
+    let follower = Follower::started(&source).await;
+    let mut maintenance = follower.endpoint.maintenance();
+    let put = async || source.put("key", "value").await.unwrap().header.unwrap().revision;
+    for _ in 0..20 {
+        let revision = put().await;
+        let hash = maintenance.hash_kv(pb::HashKvRequest { revision: 0 }).await.unwrap();
+        assert!(may_be_stale(&hash) || hash.get_ref().hash_revision == revision, "{hash:?}");
+    }
+    eventually("a snapshot for which the source answers in time", async || {
+        let revision = put().await;
+        let saved = maintenance.snapshot(pb::SnapshotRequest {}).await.unwrap();
+        if may_be_stale(&saved) {
+            return Err("no answer");
+        }
+        let first = saved.into_inner().message().await.unwrap().unwrap();
+        assert_eq!(first.header.unwrap().revision, revision);
+        Ok(())
+    })
+    .await;
+    cluster.kill(0);
+    assert_answered_as_stale(&follower.endpoint).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

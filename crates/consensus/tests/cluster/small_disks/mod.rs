@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use kvorum_consensus::ProposeError;
+use kvorum_consensus::{ProposeError, ReadBarrierError};
 use kvorum_disk::{BallastDisk, Disk};
 use kvorum_simulation::runtime::scheduler;
 use kvorum_types::{LeaseId, MemberId};
@@ -222,6 +222,25 @@ fn a_follower_whose_disk_filled_first_deletes_its_state_for_a_snapshot() {
         gate.reached().await;
         assert!(manifests(&node.disk).is_empty());
         assert!(!node.member.has_caught_up(), "it answers no read");
+        gate.open();
+        assert_caught_up(&cluster, SMALL).await;
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn a_follower_that_has_deleted_its_state_offers_no_stale_backup() {
+    simulate(|| async {
+        let cluster = with_stuck_follower().await;
+        let node = cluster.node(SMALL);
+        let store = node.member.reader().store().clone();
+        let gate =
+            Gate::before(&node.disk, move |op| store.is_discarded() && is_write_to(op, "segment-"));
+        gate.reached().await;
+        cluster.network.set_filter(|from, to, _, _| from != SMALL && to != SMALL);
+        let barrier = node.member.recovery_barrier(Duration::from_millis(100)).await;
+        assert_eq!(barrier, Err(ReadBarrierError::Timeout));
+        cluster.network.clear_filter();
         gate.open();
         assert_caught_up(&cluster, SMALL).await;
         cluster.stop().await;

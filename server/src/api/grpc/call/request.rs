@@ -5,11 +5,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use http::HeaderMap;
+use kvorum_consensus::Freshness;
 use prost::Message;
 
 use super::reads::Reads;
 use crate::api::errors::CallError;
-use crate::api::grpc::context::{Context, Freshness, Permit, Permitted};
+use crate::api::grpc::context::{Context, Permit, Permitted};
 use crate::api::grpc::wire::decode::decode;
 use crate::limits::memory::{Account, Charge};
 use crate::net::caller::Caller;

@@ -46,7 +46,7 @@ mod vouch;
 pub(super) use self::needs::{Access, Keys};
 pub(super) use self::permit::{Origin, Permit, Requester};
 pub(super) use self::permitted::Permitted;
-pub(super) use self::recovery_reads::Freshness;
+pub(super) use self::recovery_reads::STARTING_WAIT_MAX;
 pub(super) use self::relayed::Relayed;
 pub(crate) use self::shared::Context;
 pub(super) use self::shared::{CLIENT_API_VERSION, requires_leader};

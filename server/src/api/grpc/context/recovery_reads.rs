@@ -9,13 +9,14 @@
 //! | snapshots, hashes | a read barrier | the response header `kvorum-may-be-stale`, and a warning in the log |
 //! | `Status` | the catch-up after a start, and nothing later | an entry in `errors` |
 //!
+//! During a live migration the etcd acknowledges the writes, so snapshots and hashes need an answer from its quorum too.
+//!
 //! A joining member that has none of the cluster's data has nothing to fall back to. Its calls wait before they reach a handler
 //! (`dispatch/starting.rs`).
 
 use std::time::Duration;
 
-use kvorum_consensus::ReadBarrierError;
-use kvorum_proto::errors::EtcdError;
+use kvorum_consensus::Freshness;
 use tokio::time::timeout;
 use tracing::warn;
 
@@ -25,38 +26,26 @@ use crate::api::errors::CallError;
 /// The longest wait for a quorum. It leaves half of etcdctl's default timeout for the read itself.
 const QUORUM_WAIT_MAX: Duration = Duration::from_millis(2500);
 
+/// The longest time that a call without a deadline waits for a starting member to catch up. Clients repeat a call that has timed out.
+pub(crate) const STARTING_WAIT_MAX: Duration = Duration::from_secs(60);
+
 /// Election timeouts that a member gets after its start to find a leader. Until then, a missing leader does not show that the
 /// quorum is lost.
 const START_ELECTION_TIMEOUTS: u32 = 3;
 
-/// How recent this member's state is known to be.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Freshness {
-    /// The state has every write that was acknowledged before the call.
-    Linearizable,
-    /// No quorum has answered, so the state may lack acknowledged writes.
-    MayBeStale,
-}
-
 impl Context {
     /// Takes a read barrier if a quorum answers. A member that has a quorum but cannot apply its writes in time returns an error.
     pub(crate) async fn admit_recovery_read(&self) -> Result<Freshness, CallError> {
-        if !self.is_without_leader() {
-            match self.member.0.read_barrier_within(QUORUM_WAIT_MAX).await {
-                Ok(()) => return Ok(Freshness::Linearizable),
-                Err(error) => {
-                    self.telemetry.metrics.events.count_read_failed(error);
-                    if error != ReadBarrierError::Timeout {
-                        return Err(error.into());
-                    }
-                }
-            }
+        let quorum_wait = if self.is_without_leader() { Duration::ZERO } else { QUORUM_WAIT_MAX };
+        let barrier = self.member.0.recovery_barrier(quorum_wait).await;
+        let mut freshness =
+            barrier.inspect_err(|error| self.telemetry.metrics.events.count_read_failed(*error))?;
+        if freshness == Freshness::Linearizable && self.phase().is_replaying {
+            freshness = Box::pin(self.upstream_recovery_barrier()).await?;
         }
-        // A member that has deleted its state to make space for a snapshot has nothing to fall back to.
-        if self.member.0.reader().store().is_discarded() {
-            return Err(EtcdError::NoLeader.into());
-        }
-        if let Some(suppressed) = self.telemetry.warnings.pass("read without a quorum") {
+        if freshness == Freshness::MayBeStale
+            && let Some(suppressed) = self.telemetry.warnings.pass("read without a quorum")
+        {
             warn!(
                 member = %self.member_id,
                 revision = self.reader().revision(),
@@ -65,7 +54,16 @@ impl Context {
                  writes; prefer a member that has a quorum"
             );
         }
-        Ok(Freshness::MayBeStale)
+        Ok(freshness)
+    }
+
+    /// Waits for the writes that the etcd of a live migration has acknowledged, if that etcd answers in time.
+    async fn upstream_recovery_barrier(&self) -> Result<Freshness, CallError> {
+        let Ok(Ok(revision)) = timeout(QUORUM_WAIT_MAX, self.upstream_revision()).await else {
+            return Ok(Freshness::MayBeStale);
+        };
+        self.wait_for_replay(revision).await?;
+        Ok(Freshness::Linearizable)
     }
 
     /// Gives a member that was just started some time to catch up, so that its status does not show an old revision. etcd answers

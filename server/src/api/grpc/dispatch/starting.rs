@@ -15,12 +15,9 @@ use kvorum_proto::errors::EtcdError;
 use super::method::Method;
 use super::table;
 use crate::api::errors::CallError;
-use crate::api::grpc::context::{Context, requires_leader};
+use crate::api::grpc::context::{Context, STARTING_WAIT_MAX, requires_leader};
 use crate::api::grpc::services::admin::doctor;
 use crate::api::grpc::wire::reply::{self, Answered, ReplyBody};
-
-/// The longest wait of a call without a deadline. Clients repeat a call that has timed out.
-const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// The wait of a call at a member that joins by autopilot. It throttles the retries of a client with no other endpoint.
 pub(crate) const JOIN_WAIT: Duration = Duration::from_millis(100);
@@ -94,7 +91,7 @@ pub(super) async fn wait(context: &Context) -> Result<(), CallError> {
     // A join can take minutes, so its clients fail fast and try another member.
     let (wait_max, error) = match is_newcomer(context) {
         true => (JOIN_WAIT, CallError::Joining),
-        false => (WAIT_MAX, EtcdError::Timeout.into()),
+        false => (STARTING_WAIT_MAX, EtcdError::Timeout.into()),
     };
     tokio::select! {
         done = catching_up => done,

@@ -24,7 +24,7 @@ use tracing::{info, warn};
 
 use crate::api::errors::CallError;
 use crate::api::grpc::call::Call;
-use crate::api::grpc::context::{Context, Permit};
+use crate::api::grpc::context::{Context, Permit, STARTING_WAIT_MAX};
 use crate::api::grpc::wire::reply::{Messages, frame};
 use crate::config::version::VERSIONS;
 use crate::limits::memory::Charge;
@@ -108,11 +108,12 @@ async fn send(call: Call<'_>, options: BackupOptions) -> Result<Messages, CallEr
 /// there is.
 async fn back_up(call: &Call<'_>, options: BackupOptions) -> Result<Backup, CallError> {
     let Call { context, permit, .. } = call;
+    let deadline = context.clock.now() + STARTING_WAIT_MAX;
     while let Err(error) = call.admit_recovery_read().await {
-        // The catch-up after a start may take minutes, and etcd's clients wait for a backup without a deadline.
+        // The catch-up after a start may take longer than a read barrier waits.
         let is_catching_up =
             error == EtcdError::TimeoutWaitAppliedIndex.into() && !context.member.has_caught_up();
-        if !is_catching_up {
+        if !is_catching_up || context.clock.now() >= deadline {
             return Err(error);
         }
     }
