@@ -34,3 +34,20 @@ async fn the_leadership_moves_to_the_requested_member_under_load() {
     load.finish().await;
     cluster.assert_members_agree().await;
 }
+
+/// Regression test: the command stopped at the first endpoint that gave no status.
+#[tokio::test(flavor = "multi_thread")]
+async fn move_leader_finds_the_leader_behind_an_endpoint_that_does_not_answer() {
+    let mut cluster = Cluster::of(3).as_processes().start().await;
+    let paused = (cluster.leader().await + 1) % 3;
+    let target = (paused + 1) % 3;
+    let id = cluster.id(target).await;
+    cluster.pause(paused);
+    let others = [target, (target + 1) % 3].map(|member| cluster.client_urls()[member].clone());
+    let line = format!("--endpoints {} move-leader {id:x}", others.join(","));
+    eventually("the transfer", async || match crate::operators::control(&cluster, paused, &line) {
+        (0, ..) => Ok(()),
+        said => Err(said),
+    })
+    .await;
+}
