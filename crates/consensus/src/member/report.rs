@@ -131,6 +131,7 @@ impl<E: Environment> Member<E> {
         let corrupt = alarms.iter().filter(|alarm| alarm.kind == AlarmKind::Corrupt);
         let view = self.reader().store().view();
         let heartbeat_millis = settings.heartbeat_interval.as_millis();
+        let election_timeout_millis = settings.election_timeout.as_millis();
         let quotas = self.reader().quotas();
         ClusterView {
             cluster_id: settings.cluster.0,
@@ -144,6 +145,7 @@ impl<E: Environment> Member<E> {
             has_users: self.reader().auth().is_enabled(),
             has_autopilot: settings.autopilot.is_some(),
             heartbeat_millis: heartbeat_millis.try_into().unwrap_or(u64::MAX),
+            election_timeout_millis: election_timeout_millis.try_into().unwrap_or(u64::MAX),
             ..ClusterView::default()
         }
     }

@@ -363,6 +363,9 @@ pub struct ClusterView {
     pub heartbeat_millis: u64,
     #[prost(uint64, tag = "14")]
     pub backup_interval_seconds: u64,
+    /// 0 from members before 0.5.0.
+    #[prost(uint64, tag = "15")]
+    pub election_timeout_millis: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MemberView {

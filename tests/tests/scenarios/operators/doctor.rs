@@ -180,7 +180,7 @@ async fn a_slow_link_is_named_and_so_is_a_member_that_sends_no_report() {
     let cluster = Cluster::of(3).in_memory().with_links().start().await;
     let leader = cluster.leader().await;
     let other = (leader + 1) % 3;
-    cluster.delay_replies(other, Duration::from_millis(150));
+    cluster.delay_replies(other, Duration::from_millis(220));
     let evidence = format!("a round trip to m{other} ");
     finding_with(&cluster, leader, ("slow-link", &evidence), async || {}).await;
     cluster.delay_replies(other, Duration::ZERO);

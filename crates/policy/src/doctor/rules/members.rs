@@ -69,17 +69,15 @@ fn check_speed(facts: &Facts, member: &Member, report: &Report, findings: &mut F
         let remedy = "give the log a fast disk of its own with --wal-dir";
         findings.add(Warning, "slow-sync", Some(member), evidence, remedy);
     }
-    let heartbeat = Duration::from_millis(facts.view.heartbeat_millis);
-    // The bound of a bucket may be twice the time itself.
-    let micros_max = 2 * heartbeat.as_micros();
+    let round_trip_max = round_trip_max(facts);
     for link in &report.round_trips {
         let latency = link.latency.unwrap_or_default();
-        let is_slow =
-            latency.count >= MEDIAN_COUNT_MIN && u128::from(latency.median_micros) > micros_max;
+        let is_slow = latency.count >= MEDIAN_COUNT_MIN
+            && Duration::from_micros(latency.median_micros) > round_trip_max;
         if let Some(peer) = facts.find(link.member_id).filter(|_| is_slow) {
             let median = latency.median_micros.div_ceil(1000);
             let evidence = format!(
-                "a round trip to {} takes up to {median} ms, the heartbeat is {heartbeat:?}",
+                "a round trip to {} takes up to {median} ms, the timeouts allow for {round_trip_max:?}",
                 peer.name()
             );
             let remedy = format!(
@@ -88,6 +86,16 @@ fn check_speed(facts: &Facts, member: &Member, report: &Report, findings: &mut F
             );
             findings.add(Warning, "slow-link", Some(member), evidence, remedy);
         }
+    }
+}
+
+/// The longest round trip at which the cluster keeps its leader. A median is known only as the upper bound of a bucket, which is
+/// up to twice the time itself. So the finding may come at half of this round trip, before the cluster is unstable.
+fn round_trip_max(facts: &Facts) -> Duration {
+    match facts.view.election_timeout_millis {
+        // Members before 0.5.0 name no election timeout, and drop heartbeat replies that are later than a few heartbeats.
+        0 => Duration::from_millis(facts.view.heartbeat_millis) * 2,
+        millis => Duration::from_millis(millis) * 4 / 5,
     }
 }
 

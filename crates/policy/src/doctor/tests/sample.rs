@@ -23,7 +23,13 @@ pub fn healthy(member_count: u64) -> ClusterView {
         MemberView { id, name: format!("m{id}"), report: Some(report), ..MemberView::default() }
     };
     let members = (0..member_count).map(member).collect();
-    ClusterView { members, revision: 9, heartbeat_millis: 100, ..ClusterView::default() }
+    ClusterView {
+        members,
+        revision: 9,
+        heartbeat_millis: 100,
+        election_timeout_millis: 1000,
+        ..ClusterView::default()
+    }
 }
 
 /// The view of the first of some members that hear only each other. They have a leader if they are a quorum.

@@ -68,9 +68,9 @@ fn a_few_slow_syncs_or_round_trips_are_no_finding() {
         with(|it| it.syncs = latency(200, 1000, 1_024_000)).starts_with("Warning slow-sync m1")
     );
     let link = |median| vec![PeerLatency { member_id: 2, latency: latency(9, median, median) }];
-    assert_eq!(with(|it| it.round_trips = link(102_400)), "");
+    assert_eq!(with(|it| it.round_trips = link(409_600)), "");
     assert!(
-        with(|it| it.round_trips = link(204_800)).contains("a round trip to m2 takes up to 205 ms")
+        with(|it| it.round_trips = link(819_200)).contains("a round trip to m2 takes up to 820 ms")
     );
 }
 
