@@ -20,5 +20,15 @@ pub(crate) struct Elections<E: Environment> {
     pub(crate) health: Arc<Health<E>>,
     pub(crate) watchdog: Arc<Watchdog>,
     /// Notified once for each loss of the leader, when the failover begins.
-    pub(crate) leader_lost: Notify,
+    leader_lost: Notify,
+}
+
+impl<E: Environment> Elections<E> {
+    pub(crate) fn new(
+        raft: Arc<RaftMember<E>>,
+        health: Arc<Health<E>>,
+        watchdog: Arc<Watchdog>,
+    ) -> Elections<E> {
+        Elections { raft, health, watchdog, leader_lost: Notify::new() }
+    }
 }

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use kvorum_policy::membership::tls_switch::Wait;
 use kvorum_types::Incarnation;
 use kvorum_wal::Log;
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 
 use crate::elections::Elections;
 use crate::environment::{Clock, Environment, MemberSetup, SmallFile, Stop, Watchdog};
@@ -59,12 +59,7 @@ pub(super) fn assemble<E: Environment>(
         reads: reads.clone(),
     });
     let watchdog = Arc::new(Watchdog::new(clock.clone()));
-    let elections = Arc::new(Elections {
-        raft: raft.clone(),
-        health: health.clone(),
-        watchdog,
-        leader_lost: Notify::new(),
-    });
+    let elections = Arc::new(Elections::new(raft.clone(), health.clone(), watchdog));
     let changes = Arc::new(Changes {
         raft: raft.clone(),
         health: health.clone(),
