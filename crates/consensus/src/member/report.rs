@@ -49,7 +49,10 @@ impl<E: Environment> Member<E> {
     pub fn report(&self) -> Report {
         let indexes = self.indexes();
         let placement = self.inner.health.deployment_of(self.inner.raft.id).placement;
+        // The timeouts between members are made for round trips of up to 0.8 election timeouts.
+        let round_trip_max = self.inner.raft.election_timeout() * 4 / 5;
         Report {
+            round_trip_millis_max: round_trip_max.as_millis().try_into().unwrap_or(u64::MAX),
             zone: placement.zone,
             node: placement.node,
             scale_error: self.inner.pilot.scale_error(),
@@ -131,7 +134,6 @@ impl<E: Environment> Member<E> {
         let corrupt = alarms.iter().filter(|alarm| alarm.kind == AlarmKind::Corrupt);
         let view = self.reader().store().view();
         let heartbeat_millis = settings.heartbeat_interval.as_millis();
-        let election_timeout_millis = settings.election_timeout.as_millis();
         let quotas = self.reader().quotas();
         ClusterView {
             cluster_id: settings.cluster.0,
@@ -145,7 +147,6 @@ impl<E: Environment> Member<E> {
             has_users: self.reader().auth().is_enabled(),
             has_autopilot: settings.autopilot.is_some(),
             heartbeat_millis: heartbeat_millis.try_into().unwrap_or(u64::MAX),
-            election_timeout_millis: election_timeout_millis.try_into().unwrap_or(u64::MAX),
             ..ClusterView::default()
         }
     }

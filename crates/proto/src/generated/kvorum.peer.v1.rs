@@ -97,6 +97,9 @@ pub struct Report {
     /// Absent if there are none. Only a leader knows of them, and only since version 0.5.0.
     #[prost(message, optional, tag = "33")]
     pub leases_awaiting_space: ::core::option::Option<ExpiredLeases>,
+    /// The longest round trip that its timeouts allow for. 0 before version 0.5.0.
+    #[prost(uint64, tag = "34")]
+    pub round_trip_millis_max: u64,
 }
 /// Leases that have expired, and cannot be revoked because the tombstones of their keys do not fit on the disks.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -363,9 +366,6 @@ pub struct ClusterView {
     pub heartbeat_millis: u64,
     #[prost(uint64, tag = "14")]
     pub backup_interval_seconds: u64,
-    /// 0 from members before 0.5.0.
-    #[prost(uint64, tag = "15")]
-    pub election_timeout_millis: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MemberView {

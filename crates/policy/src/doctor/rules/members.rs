@@ -1,7 +1,6 @@
 //! Findings about each member's data, speed and clock.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use kvorum_proto::admin::Severity::{Critical, Warning};
 use kvorum_proto::peer::Report;
@@ -33,7 +32,8 @@ pub(crate) fn check(facts: &Facts, findings: &mut Findings) {
     }
     for (member, report) in facts.reports() {
         check_data(facts, member, report, findings);
-        check_speed(facts, member, report, findings);
+        check_syncs(member, report, findings);
+        check_links(facts, member, report, findings);
     }
     check_versions(facts, findings);
     check_clocks(facts, findings);
@@ -58,7 +58,7 @@ fn check_data(facts: &Facts, member: &Member, report: &Report, findings: &mut Fi
     }
 }
 
-fn check_speed(facts: &Facts, member: &Member, report: &Report, findings: &mut Findings) {
+fn check_syncs(member: &Member, report: &Report, findings: &mut Findings) {
     let syncs = report.syncs.unwrap_or_default();
     if (syncs.count >= MEDIAN_COUNT_MIN && syncs.median_micros > SYNC_MEDIAN_MICROS_MAX)
         || (syncs.count >= P99_COUNT_MIN && syncs.p99_micros > SYNC_P99_MICROS_MAX)
@@ -69,33 +69,32 @@ fn check_speed(facts: &Facts, member: &Member, report: &Report, findings: &mut F
         let remedy = "give the log a fast disk of its own with --wal-dir";
         findings.add(Warning, "slow-sync", Some(member), evidence, remedy);
     }
-    let round_trip_max = round_trip_max(facts);
+}
+
+/// A median is known only as the upper bound of a bucket, which is up to twice the time itself. So the finding may come at half
+/// of the longest round trip that the member allows for, before the cluster is unstable.
+fn check_links(facts: &Facts, member: &Member, report: &Report, findings: &mut Findings) {
+    let millis_max = match report.round_trip_millis_max {
+        // Members before 0.5.0 report no limit, and drop heartbeat replies that are later than a few heartbeats.
+        0 => facts.view.heartbeat_millis.saturating_mul(2),
+        reported => reported,
+    };
     for link in &report.round_trips {
         let latency = link.latency.unwrap_or_default();
-        let is_slow = latency.count >= MEDIAN_COUNT_MIN
-            && Duration::from_micros(latency.median_micros) > round_trip_max;
+        let median = latency.median_micros.div_ceil(1000);
+        let is_slow = latency.count >= MEDIAN_COUNT_MIN && median > millis_max;
         if let Some(peer) = facts.find(link.member_id).filter(|_| is_slow) {
-            let median = latency.median_micros.div_ceil(1000);
             let evidence = format!(
-                "a round trip to {} takes up to {median} ms, the timeouts allow for {round_trip_max:?}",
+                "a round trip to {} takes up to {median} ms, the timeouts allow for {millis_max} ms",
                 peer.name()
             );
             let remedy = format!(
-                "check the network, or start all members with --heartbeat-interval={median} --election-timeout={}",
-                10 * median
+                "check the network, or start all members with --heartbeat-interval={} --election-timeout={}",
+                median.div_ceil(2),
+                4 * median
             );
             findings.add(Warning, "slow-link", Some(member), evidence, remedy);
         }
-    }
-}
-
-/// The longest round trip at which the cluster keeps its leader. A median is known only as the upper bound of a bucket, which is
-/// up to twice the time itself. So the finding may come at half of this round trip, before the cluster is unstable.
-fn round_trip_max(facts: &Facts) -> Duration {
-    match facts.view.election_timeout_millis {
-        // Members before 0.5.0 name no election timeout, and drop heartbeat replies that are later than a few heartbeats.
-        0 => Duration::from_millis(facts.view.heartbeat_millis) * 2,
-        millis => Duration::from_millis(millis) * 4 / 5,
     }
 }
 

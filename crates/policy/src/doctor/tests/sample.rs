@@ -17,19 +17,14 @@ pub fn healthy(member_count: u64) -> ClusterView {
         let report = Report {
             version: "0.4.0".to_owned(),
             is_leader: id == 0,
+            round_trip_millis_max: 800,
             raft: Some(raft),
             ..Report::default()
         };
         MemberView { id, name: format!("m{id}"), report: Some(report), ..MemberView::default() }
     };
     let members = (0..member_count).map(member).collect();
-    ClusterView {
-        members,
-        revision: 9,
-        heartbeat_millis: 100,
-        election_timeout_millis: 1000,
-        ..ClusterView::default()
-    }
+    ClusterView { members, revision: 9, heartbeat_millis: 100, ..ClusterView::default() }
 }
 
 /// The view of the first of some members that hear only each other. They have a leader if they are a quorum.

@@ -72,6 +72,11 @@ fn a_few_slow_syncs_or_round_trips_are_no_finding() {
     assert!(
         with(|it| it.round_trips = link(819_200)).contains("a round trip to m2 takes up to 820 ms")
     );
+    let at_an_older_member = with(|it| {
+        it.round_trips = link(409_600);
+        it.round_trip_millis_max = 0;
+    });
+    assert!(at_an_older_member.contains("the timeouts allow for 200 ms"), "{at_an_older_member}");
 }
 
 #[test]
