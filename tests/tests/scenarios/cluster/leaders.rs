@@ -3,6 +3,8 @@
 use kvorum_testkit::{Cluster, Registers, eventually, seed};
 use tonic::Status;
 
+use crate::operators::run;
+
 #[tokio::test(flavor = "multi_thread")]
 async fn the_leadership_moves_to_the_requested_member_under_load() {
     let cluster = Cluster::of(3).start().await;
@@ -43,11 +45,15 @@ async fn move_leader_finds_the_leader_behind_an_endpoint_that_does_not_answer() 
     let target = (paused + 1) % 3;
     let id = cluster.id(target).await;
     cluster.pause(paused);
-    let others = [target, (target + 1) % 3].map(|member| cluster.client_urls()[member].clone());
-    let line = format!("--endpoints {} move-leader {id:x}", others.join(","));
-    eventually("the transfer", async || match crate::operators::control(&cluster, paused, &line) {
-        (0, ..) => Ok(()),
+    let urls = cluster.client_urls();
+    let endpoints =
+        [paused, target, (target + 1) % 3].map(|member| urls[member].as_str()).join(",");
+    let line = format!("--endpoints {endpoints} --command-timeout 3s move-leader {id:x}");
+    let arguments: Vec<&str> = line.split(' ').collect();
+    let warnings = eventually("the transfer", async || match run("kvorumctl", &arguments, &[]) {
+        (0, _, warnings) => Ok(warnings),
         said => Err(said),
     })
     .await;
+    assert!(warnings.contains(&format!("skipping {}", urls[paused])), "{warnings}");
 }

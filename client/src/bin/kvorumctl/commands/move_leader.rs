@@ -1,9 +1,7 @@
 //! `move-leader`: transfers the leadership to another member.
 
 use clap::{ArgMatches, Command};
-use futures_util::stream::{FuturesUnordered, StreamExt};
 use kvorum_client::Client;
-use kvorum_client::api::etcdserverpb::StatusResponse;
 
 use super::output;
 use crate::failure::{Failure, Result};
@@ -28,28 +26,24 @@ pub async fn run(matches: &ArgMatches) -> Result {
     session.printer.move_leader(&mut output(), leader, target, &answer)
 }
 
-/// Returns a client for the leader's endpoint, and the leader's id. All endpoints are asked at once, so that a member that is
-/// down or still joining does not hide the leader.
+/// Returns a client for the first endpoint that leads, and its id. An endpoint that gives no status is skipped, so that a member
+/// that is down or still joining does not hide the leader. The error of the last endpoint ends the command.
 async fn leader(session: &Session) -> Result<(Client, u64)> {
-    let mut statuses: FuturesUnordered<_> =
-        session.endpoints.iter().map(|endpoint| status_at(session, endpoint)).collect();
-    let mut first_failure = None;
-    while let Some(answer) = statuses.next().await {
-        match answer {
-            Ok((client, status)) => {
-                if status.header.is_some_and(|header| header.member_id == status.leader) {
-                    return Ok((client, status.leader));
-                }
+    let mut endpoints = session.endpoints.iter().peekable();
+    while let Some(endpoint) = endpoints.next() {
+        let client = session.client_at(endpoint)?;
+        let status = match client.status().await {
+            Ok(status) => status,
+            Err(error) if endpoints.peek().is_some() => {
+                errln!("Warning: skipping {endpoint}, which gives no status: {error}");
+                continue;
             }
-            Err(failure) => first_failure = first_failure.or(Some(failure)),
+            Err(error) => return Err(error.into()),
+        };
+        if status.header.is_some_and(|header| header.member_id == status.leader) {
+            return Ok((client, status.leader));
         }
     }
     let text = format!("no leader endpoint given at [{}]", session.endpoints.join(" "));
-    Err(first_failure.unwrap_or_else(|| Failure::usage(text)))
-}
-
-async fn status_at(session: &Session, endpoint: &str) -> Result<(Client, StatusResponse)> {
-    let client = session.client_at(endpoint)?;
-    let status = client.status().await?;
-    Ok((client, status))
+    Err(Failure::usage(text))
 }
