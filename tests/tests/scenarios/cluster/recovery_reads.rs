@@ -7,6 +7,7 @@ use std::time::Duration;
 use kvorum_proto::api::etcdserverpb::{
     HashKvRequest, HashRequest, SnapshotRequest, StatusResponse,
 };
+use kvorum_random::Random;
 use kvorum_testkit::{Cluster, Endpoint, eventually};
 use tonic::Response;
 
@@ -63,7 +64,7 @@ async fn without_a_quorum_snapshots_and_hashes_say_that_they_may_be_stale() {
     let save = format!("snapshot save {}", folder.path().join("backup").display());
     for line in ["endpoint hashkv", &save] {
         let said = control(&cluster, 0, line);
-        assert!(said.0 == 0 && said.2.contains("reaches no quorum"), "{said:?}");
+        assert!(said.0 == 0 && said.2.contains("cannot confirm that it is up to date"), "{said:?}");
     }
     let logged = async || cluster.process(0).log().find("no quorum answers").ok_or("no warning");
     eventually("the warning", logged).await;
@@ -134,38 +135,39 @@ async fn the_status_of_a_restarted_member_waits_for_its_catch_up() {
 /// Regression test: the snapshot waited without a limit, and etcd's clients set no deadline for it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_fails_at_a_restarted_member_that_cannot_catch_up() {
-    let builder = Cluster::of(3).on_faulty_disks().with_clocks().configure(|member| {
+    let builder = Cluster::of(3).on_faulty_disks().configure(|member| {
         member.wal_options(kvorum_wal::Options { segment_bytes: 256 << 10, ..Default::default() })
     });
     let mut cluster = builder.start().await;
     let leader = cluster.leader().await;
     let stuck = (leader + 1) % 3;
-    cluster.kill(stuck);
-    for number in 0..10 {
-        let (key, value) = (format!("key{number}"), "x".repeat(1_000_000));
-        let put = async || cluster.endpoint(leader).put(key.clone(), value.clone()).await;
+    cluster.disk(stuck).set_capacity(Some(16 << 20));
+    let mut random = Random::new(1);
+    for number in 0..200 {
+        // Values that compress would fit on the small disk.
+        let mut value = vec![0; 100_000];
+        random.fill(&mut value);
+        let put =
+            async || cluster.endpoint(leader).put(format!("key{number}"), value.clone()).await;
         eventually("a put", put).await;
     }
-    cluster.disk(stuck).set_capacity(Some(4 << 20));
-    cluster.launch(stuck).await;
-    let endpoint = cluster.endpoint(stuck);
+    // On a busy machine the quorum may answer too late. The member then falls back to its own state, and the test tries again.
     eventually("a snapshot that times out", async || {
-        let mut maintenance = endpoint.maintenance();
-        let saving = maintenance.snapshot(SnapshotRequest {});
+        cluster.kill(stuck);
+        cluster.launch(stuck).await;
+        let mut maintenance = cluster.endpoint(stuck).maintenance();
         let passing_time = async {
-            loop {
-                tokio::time::sleep(Duration::from_secs(1)).await;
-                cluster.clock(stuck).leap(Duration::from_secs(30));
+            for _ in 0..5 {
+                tokio::time::sleep(Duration::from_secs(2)).await;
+                cluster.clock(stuck).leap(Duration::from_secs(120));
             }
         };
-        let saved = tokio::select! {
-            saved = saving => saved,
-            never = passing_time => never,
-        };
-        // On a busy machine the quorum may answer too late.
-        match saved {
-            Err(status) if status.message().contains("waiting for the applied index") => Ok(()),
-            other => Err(format!("{:?}", other.map(|response| may_be_stale(&response)))),
+        tokio::select! {
+            saved = maintenance.snapshot(SnapshotRequest {}) => match saved {
+                Err(status) if status.message().contains("waiting for the applied index") => Ok(()),
+                other => Err(format!("{:?}", other.map(|response| may_be_stale(&response)))),
+            },
+            () = passing_time => Err("it still waits".to_owned()),
         }
     })
     .await;

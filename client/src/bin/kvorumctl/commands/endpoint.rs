@@ -60,7 +60,9 @@ async fn hashkv(matches: &ArgMatches) -> Result {
     let mut hashes = Vec::new();
     for (endpoint, (hash, may_be_stale)) in answers {
         if may_be_stale {
-            errln!("Warning: {endpoint} reaches no quorum, so its hash may lack the latest writes");
+            errln!(
+                "Warning: {endpoint} cannot confirm that it is up to date, so its hash may lack the latest writes"
+            );
         }
         hashes.push((endpoint, hash));
     }

@@ -287,7 +287,9 @@ async fn receive(
 fn print_warnings(snapshot: &Snapshot, wanted: &Wanted) {
     let endpoint = snapshot.endpoint();
     if snapshot.may_be_stale() {
-        errln!("Warning: {endpoint} reaches no quorum, so the backup may lack the latest writes");
+        errln!(
+            "Warning: {endpoint} cannot confirm that it is up to date, so the backup may lack the latest writes"
+        );
     }
     // An etcd sends no revision, and a proxy passes the messages on as they are.
     let is_from_kvorum = snapshot.revision().is_some();

@@ -9,14 +9,16 @@
 //! | snapshots, hashes | a read barrier | the response header `kvorum-may-be-stale`, and a warning in the log |
 //! | `Status` | the catch-up after a start, and nothing later | an entry in `errors` |
 //!
-//! During a live migration the etcd acknowledges the writes, so snapshots and hashes need an answer from its quorum too.
+//! During a live migration the etcd acknowledges the writes, so snapshots and hashes also wait for its revision, with the same
+//! fallback.
 //!
 //! A joining member that has none of the cluster's data has nothing to fall back to. Its calls wait before they reach a handler
 //! (`dispatch/starting.rs`).
 
 use std::time::Duration;
 
-use kvorum_consensus::Freshness;
+use kvorum_consensus::{Freshness, ReadBarrierError};
+use kvorum_proto::errors::EtcdError;
 use tokio::time::timeout;
 use tracing::warn;
 
@@ -36,16 +38,54 @@ const START_ELECTION_TIMEOUTS: u32 = 3;
 impl Context {
     /// Takes a read barrier if a quorum answers. A member that has a quorum but cannot apply its writes in time returns an error.
     pub(crate) async fn admit_recovery_read(&self) -> Result<Freshness, CallError> {
-        let quorum_wait = if self.is_without_leader() { Duration::ZERO } else { QUORUM_WAIT_MAX };
-        let barrier = self.member.0.recovery_barrier(quorum_wait).await;
-        let mut freshness =
-            barrier.inspect_err(|error| self.telemetry.metrics.events.count_read_failed(*error))?;
-        if freshness == Freshness::Linearizable && self.phase().is_replaying {
-            freshness = Box::pin(self.upstream_recovery_barrier()).await?;
+        match self.own_recovery_barrier().await? {
+            Freshness::MayBeStale => {
+                self.warn_without_quorum();
+                Ok(Freshness::MayBeStale)
+            }
+            Freshness::Linearizable if self.phase().is_replaying => {
+                Ok(Box::pin(self.upstream_recovery_barrier()).await)
+            }
+            Freshness::Linearizable => Ok(Freshness::Linearizable),
         }
-        if freshness == Freshness::MayBeStale
-            && let Some(suppressed) = self.telemetry.warnings.pass("read without a quorum")
-        {
+    }
+
+    /// Waits for the writes that this cluster has acknowledged.
+    async fn own_recovery_barrier(&self) -> Result<Freshness, CallError> {
+        if self.is_without_leader() {
+            let fallback = self.member.0.recovery_barrier(Duration::ZERO).await;
+            return fallback.map_err(|_| EtcdError::NoLeader.into());
+        }
+        let barrier = self.member.0.recovery_barrier(QUORUM_WAIT_MAX).await;
+        let events = &self.telemetry.metrics.events;
+        match barrier {
+            Ok(Freshness::Linearizable) => {}
+            Ok(Freshness::MayBeStale) => events.count_read_failed(ReadBarrierError::Timeout),
+            Err(error) => events.count_read_failed(error),
+        }
+        Ok(barrier?)
+    }
+
+    /// Waits for the writes that the etcd of a live migration has acknowledged. A replay that has stalled is no error, because
+    /// that is when an operator wants a backup.
+    async fn upstream_recovery_barrier(&self) -> Freshness {
+        if let Ok(Ok(())) = timeout(QUORUM_WAIT_MAX, self.upstream_barrier()).await {
+            return Freshness::Linearizable;
+        }
+        if let Some(suppressed) = self.telemetry.warnings.pass("read behind the etcd") {
+            warn!(
+                member = %self.member_id,
+                revision = self.reader().revision(),
+                suppressed,
+                "the etcd of the live migration does not answer, or its writes are not replayed yet, so a backup or a hash may \
+                 lack the latest writes; see `kvorum migrate status`"
+            );
+        }
+        Freshness::MayBeStale
+    }
+
+    fn warn_without_quorum(&self) {
+        if let Some(suppressed) = self.telemetry.warnings.pass("read without a quorum") {
             warn!(
                 member = %self.member_id,
                 revision = self.reader().revision(),
@@ -54,16 +94,6 @@ impl Context {
                  writes; prefer a member that has a quorum"
             );
         }
-        Ok(freshness)
-    }
-
-    /// Waits for the writes that the etcd of a live migration has acknowledged, if that etcd answers in time.
-    async fn upstream_recovery_barrier(&self) -> Result<Freshness, CallError> {
-        let Ok(Ok(revision)) = timeout(QUORUM_WAIT_MAX, self.upstream_revision()).await else {
-            return Ok(Freshness::MayBeStale);
-        };
-        self.wait_for_replay(revision).await?;
-        Ok(Freshness::Linearizable)
     }
 
     /// Gives a member that was just started some time to catch up, so that its status does not show an old revision. etcd answers

@@ -194,21 +194,12 @@ impl Context {
 
     /// Returns once every write that the etcd has acknowledged is applied here. Call it after a read barrier.
     pub(super) async fn upstream_barrier(&self) -> Result<(), CallError> {
-        self.wait_for_replay(self.upstream_revision().await?).await
-    }
-
-    /// The etcd's newest revision, by a linearizable read. 0 if this cluster follows no etcd any more.
-    pub(super) async fn upstream_revision(&self) -> Result<i64, CallError> {
         let ask = |upstream: Arc<Upstream>| async move {
             let found = upstream.client.range(revision_request(false)).await;
             found.map_err(|error| Failure::of(error, Class::Repeatable))
         };
-        let found = self.at_upstream(Class::Repeatable, ask).await?;
-        Ok(found.and_then(|found| found.header).map_or(0, |header| header.revision))
-    }
-
-    /// Returns once this revision of the etcd is applied here.
-    pub(super) async fn wait_for_replay(&self, revision: i64) -> Result<(), CallError> {
+        let Some(found) = self.at_upstream(Class::Repeatable, ask).await? else { return Ok(()) };
+        let revision = found.header.map_or(0, |header| header.revision);
         match self.catch_up(|state| state.store().revision() >= revision).await {
             true => Ok(()),
             false => Err(EtcdError::Timeout.into()),
