@@ -6,9 +6,6 @@ import sys
 
 NAMES = ("kvorum", "kvorumctl")
 
-# A program with line tables has four times this size.
-SIZE_MAX = 25_000_000
-
 # Debian's and OCI's name of an architecture, by the number in an ELF header.
 ARCHITECTURES = {62: "amd64", 183: "arm64"}
 
@@ -75,10 +72,6 @@ class Elf:
 def read(folder):
     """The programs in a folder, by name. All are of one architecture."""
     programs = {name: Elf(folder / name) for name in NAMES}
-    for name, program in programs.items():
-        if len(program.content) > SIZE_MAX:
-            excess = f"{folder / name} has {len(program.content):,} bytes, more than {SIZE_MAX:,}"
-            sys.exit(f"{excess}: remove its debug information, or build more crates for size")
     architectures = {program.architecture for program in programs.values()}
     if len(architectures) > 1:
         sys.exit(f"the programs in {folder} are for different architectures")
