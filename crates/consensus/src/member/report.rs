@@ -27,6 +27,10 @@ use crate::environment::Environment;
 /// The time limit for a member's check of its progress. Two round trips come on top of it, which at most double it.
 pub const PROGRESS_CHECK_TIME_MAX: Duration = Duration::from_secs(2);
 
+/// The round trips from an election until a follower can pass its check: three to connect with TLS, one to compare the logs, one
+/// to commit the leader's first entry, and two for a read barrier.
+const NEW_LEADER_ROUND_TRIPS: u32 = 7;
+
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The most leases that a report names.
@@ -239,10 +243,16 @@ impl<E: Environment> Member<E> {
         let split_from = others.filter(|id| raft.peers.refusals.has_split(*id));
         let wait =
             || self.doubt().unwrap_or_else(|| "its peers have yet to confirm its start".to_owned());
+        let new_leader_age_max =
+            PROGRESS_CHECK_TIME_MAX + NEW_LEADER_ROUND_TRIPS * raft.longest_round_trip();
         RaftState {
             progress: progress.into(),
             term: status.term,
             leader: status.leader.map(|id| id.0),
+            has_new_leader: raft
+                .leadership
+                .leader_age()
+                .is_some_and(|age| age < new_leader_age_max),
             reachable: reachable.iter().map(|id| id.0).collect(),
             voters: voters.collect(),
             last_term: last.map_or(0, |last| last.term),

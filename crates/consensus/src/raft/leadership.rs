@@ -100,6 +100,12 @@ impl LeadershipTracker {
         });
     }
 
+    /// The time since this process first saw the newest leader that it knows of. None before the first leader.
+    pub(crate) fn leader_age(&self) -> Option<Duration> {
+        let elected_at = self.elected.lock().at?;
+        Some(self.clock.now().saturating_sub(elected_at))
+    }
+
     /// The time since the last leader was lost. None while there is one, and before the first.
     pub(crate) fn leaderless_time(&self) -> Option<Duration> {
         let lost_at = self.lost_at.lock().filter(|_| self.current().leader.is_none())?;

@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use kvorum_consensus::{Channel, Settings};
+use kvorum_policy::doctor::{Answer, Finding, Reply, Step, diagnose};
 use kvorum_types::{LeaseId, MemberId};
 
 use crate::harness::{
@@ -367,5 +369,55 @@ fn a_snapshot_crosses_a_narrow_link_in_one_transfer() {
         cluster.agree().await;
         assert_eq!(snapshots.load(Ordering::Relaxed), 1);
         cluster.stop().await;
+    });
+}
+
+/// The doctor's findings, from the reports of all members.
+async fn examine(cluster: &Cluster) -> Vec<Finding> {
+    let asked = &cluster.nodes[0].member;
+    let reports = asked.known_members().into_iter().map(async |member| {
+        let report = cluster.node(member.id).member.checked_report().await;
+        (member, Some(report))
+    });
+    let view = asked.cluster_view(join_all(reports).await, &[]);
+    diagnose(&[Answer { endpoint: "asked".to_owned(), reply: Reply::View(view) }]).findings
+}
+
+/// Regression test: the doctor advised to restart a new leader that was still connecting to its followers. An operator who
+/// followed that advice caused the next election, and got the same advice again.
+#[test]
+fn the_doctor_advises_no_restart_while_far_members_recover_from_one() {
+    simulate(|| async {
+        for member_count in [2, 3] {
+            let mut cluster = far_cluster(plan(member_count)).await;
+            for restarts_leader in [true, false] {
+                let leader = cluster.leader().await;
+                let id = if restarts_leader { leader } else { cluster.other_than(leader).id };
+                let put = cluster.node(leader).begin_put("key").await;
+                let disk = cluster.take(id).kill().await;
+                cluster.restart(id, disk).await;
+                let examinations = (0..30).map(async |step| {
+                    sleep(step * Duration::from_millis(500)).await;
+                    examine(&cluster).await
+                });
+                let findings: Vec<Finding> =
+                    join_all(examinations).await.into_iter().flatten().collect();
+                assert!(
+                    findings.iter().any(|it| it.kind == "member-waiting"),
+                    "no examination has met the restart"
+                );
+                for finding in findings {
+                    let advises_restart =
+                        finding.remedy.iter().any(|step| matches!(step, Step::Restart(_)));
+                    assert!(!advises_restart, "after a restart of {id}: {:?}", finding.to_proto());
+                }
+                drop(put.await);
+                cluster.all_serve().await;
+                sleep(seconds(10)).await;
+                let report = cluster.node(id).member.checked_report().await;
+                assert!(!report.raft.expect("a state").has_new_leader, "the leader stays new");
+            }
+            cluster.stop().await;
+        }
     });
 }

@@ -69,6 +69,11 @@ impl Member {
         self.raft().is_some_and(|raft| raft.is_disk_full)
     }
 
+    /// True if it has learnt of its leader so recently that replication may not have begun.
+    pub(crate) fn has_new_leader(&self) -> bool {
+        self.raft().is_some_and(|raft| raft.has_new_leader)
+    }
+
     /// True unless it is known to be of no use to a quorum.
     pub(crate) fn takes_entries(&self) -> bool {
         matches!(self.state, State::Serving | State::Behind | State::Unchecked)

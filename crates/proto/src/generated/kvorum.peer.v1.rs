@@ -180,6 +180,9 @@ pub struct RaftState {
     /// True if it has failed to store several snapshots in a row, and not for lack of space.
     #[prost(bool, tag = "13")]
     pub cannot_store_snapshot: bool,
+    /// True if it has learnt of its leader so recently that replication may not have begun, after an election or its own start.
+    #[prost(bool, tag = "14")]
+    pub has_new_leader: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VoterSet {

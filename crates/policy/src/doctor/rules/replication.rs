@@ -12,6 +12,9 @@ const BEHIND_ENTRIES: u64 = 1000;
 
 pub(super) const AWAIT_START: &str = "resolve what it waits for: it then goes on by itself";
 
+const AWAIT_NEW_LEADER: &str = "replication may still be starting after an election or a restart: run the doctor again, \
+    and if the leader keeps changing, check the disks and the logs";
+
 pub(crate) fn check(facts: &Facts, findings: &mut Findings) {
     for member in &facts.members {
         match &member.state {
@@ -32,6 +35,9 @@ pub(crate) fn check(facts: &Facts, findings: &mut Findings) {
 }
 
 /// The steps that bring members back, none of which touches their data.
+///
+/// A restart is advised only for a member that has had time to keep up with its leader. Right after an election, healthy members
+/// fail their checks too, and restarting them would cause the next election.
 pub(super) fn recovery<'a>(
     facts: &Facts,
     members: impl IntoIterator<Item = &'a Member>,
@@ -39,32 +45,39 @@ pub(super) fn recovery<'a>(
     let mut to_start = Vec::new();
     let mut to_free = Vec::new();
     let mut to_connect = Vec::new();
-    let mut to_restart = Vec::new();
+    let mut suspects = Vec::new();
     for member in members {
         let target = Target::from(member);
         match member.state {
             State::Split => continue,
             State::Down => to_start.push(target.clone()),
             _ if member.is_disk_full() => to_free.push(target.clone()),
-            State::NoLeader if is_disk_suspect(facts, member) => to_restart.push(target.clone()),
+            State::NoLeader if is_disk_suspect(facts, member) => suspects.push(member),
             // Without a leader that works, no member applies anything.
             State::Stalled if !facts.commits() && facts.leader().is_none() => {}
             State::NoLeader | State::Waiting(_) | State::Unchecked => {}
             // A restart would begin the transfer anew.
             _ if needs_snapshot(facts, member) && !cannot_store_snapshot(member) => {}
-            _ => to_restart.push(target.clone()),
+            _ => suspects.push(member),
         }
         if member.state != State::NotSyncing {
             to_connect.push(target);
         }
     }
+    let (to_await, to_restart): (Vec<&Member>, Vec<&Member>) =
+        suspects.into_iter().partition(|member| member.has_new_leader());
     let steps = [
         Step::Start(to_start),
         Step::FreeSpace(to_free),
         Step::Connect(to_connect),
-        Step::Restart(to_restart),
+        Step::Restart(to_restart.into_iter().map(Target::from).collect()),
     ];
-    steps.into_iter().filter(|step| !step.targets().is_empty()).collect()
+    let mut steps: Vec<Step> =
+        steps.into_iter().filter(|step| !step.targets().is_empty()).collect();
+    if !to_await.is_empty() {
+        steps.push(manual(AWAIT_NEW_LEADER));
+    }
+    steps
 }
 
 /// The step that gives up a member's disk, or else the advice to keep it.

@@ -75,6 +75,24 @@ fn replication_that_has_stopped_is_critical_even_with_voters_to_spare() {
 }
 
 #[test]
+fn a_restart_is_advised_only_once_a_member_has_had_time_to_follow_its_leader() {
+    let failed_checks =
+        [(0, Progress::NotCommitting), (1, Progress::NotApplying), (1, Progress::NoLeader)];
+    for (member, progress) in failed_checks {
+        let advises_restart = |has_new_leader| {
+            let mut view = healthy(3);
+            raft(&mut view, member).set_progress(progress);
+            (0..3).for_each(|id| raft(&mut view, id).has_new_leader = has_new_leader);
+            let findings = of(&view).findings;
+            assert!(!findings.is_empty(), "{progress:?} is reported in either case");
+            findings.iter().flat_map(|it| &it.remedy).any(|it| matches!(it, Step::Restart(_)))
+        };
+        assert!(advises_restart(false), "{progress:?}");
+        assert!(!advises_restart(true), "{progress:?}");
+    }
+}
+
+#[test]
 fn with_autopilot_no_remedy_adds_or_removes_a_member() {
     let mut differing = healthy(3);
     report(&mut differing, 1).differs_at = 7;
