@@ -11,6 +11,9 @@ use crate::switches::Switches;
 /// times as much for the election timeout.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
 
+/// The usual lifetime of a keep-alive client. It is short, so that a seed has clients at several members.
+const KEEPER_LIFETIME_ELECTIONS: u32 = 15;
+
 /// The time after which the kernel breaks a connection whose packets are dropped.
 pub const SILENCE_MAX: Duration = Duration::from_secs(10);
 
@@ -60,6 +63,8 @@ pub struct Profile {
     pub checkpoint_bytes: u64,
     /// See `Settings`.
     pub lease_checkpoint_interval: Duration,
+    /// The time for which one keep-alive client runs before the next takes over, in election timeouts.
+    pub keeper_lifetime_elections: u32,
     /// The store's options.
     pub mvcc: kvorum_mvcc::Config,
     /// The log's options.
@@ -114,6 +119,7 @@ impl Profile {
             catchup_bytes: (16 << 10) << random(6),
             checkpoint_bytes: (8 << 10) << random(4),
             lease_checkpoint_interval: Duration::from_secs(1 + random(5)),
+            keeper_lifetime_elections: KEEPER_LIFETIME_ELECTIONS,
             mvcc: mvcc(small, &mut random),
             wal: kvorum_wal::Options {
                 segment_bytes: (64 << 10) << random(3),
@@ -153,6 +159,7 @@ impl Profile {
             catchup_bytes: 64 << 10,
             checkpoint_bytes: 16 << 10,
             lease_checkpoint_interval: Duration::from_secs(2),
+            keeper_lifetime_elections: KEEPER_LIFETIME_ELECTIONS,
             mvcc: mvcc(true, |bound| bound / 2),
             wal: kvorum_wal::Options { segment_bytes: 64 << 10, ..kvorum_wal::Options::default() },
             hub: hub(true),

@@ -66,6 +66,10 @@ const WRITERS_REST: Duration = Duration::from_millis(30);
 const PRIORITIES: u64 = 0b01_01_01_10_11_00;
 const PRIORITY_ELECTED: Duration = Duration::from_secs(20);
 
+/// The lifetime of a keep-alive client in the trial with a lost quorum, in election timeouts. The client must live through
+/// several outages to see whether they keep its abandoned lease alive.
+const LOST_QUORUM_KEEPER_ELECTIONS: u32 = 60;
+
 /// The kind of a trial.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Trial {
@@ -161,6 +165,10 @@ impl Trial {
             profile.draw_slow_links(&mut random);
             profile.time += BEGUN_ROUND_TRIPS * profile.round_trip();
         }
+        if self == Trial::LostQuorum {
+            profile.keeper_lifetime_elections = LOST_QUORUM_KEEPER_ELECTIONS;
+            profile.time = 3 * LOST_QUORUM_KEEPER_ELECTIONS * profile.election_timeout;
+        }
         if matches!(self, Trial::SlowLinks | Trial::LostQuorum) {
             *mix = Mix { kv: 1, leases: 2, ..Mix::of_counts([0; 8]) };
         }
@@ -247,14 +255,18 @@ async fn slow_follower(world: &World) {
 }
 
 /// Trial: the quorum returns without an election, so no new leader renews the leases.
+///
+/// Some outages are so long that the keep-alives from before a lease's deadline time out, and cannot renew the lease when the
+/// quorum returns. Most periods of service are shorter than a TTL, so an abandoned lease expires only if they add up.
 async fn lost_quorum(world: &World) {
     while let Some((leader, _)) = leader_and_other(world).await {
         let mut followers = world.machines();
         followers.retain(|id| *id != leader);
         followers.iter().for_each(|id| world.set_halted(*id, true));
-        world.sleep(Duration::from_millis(500 + world.random(7_000))).await;
+        let outage_millis_max = if world.random(3) == 0 { 20_000 } else { 4_000 };
+        world.sleep(Duration::from_millis(500 + world.random(outage_millis_max))).await;
         followers.iter().for_each(|id| world.set_halted(*id, false));
-        world.sleep(Duration::from_millis(500 + world.random(5_000))).await;
+        world.sleep(Duration::from_millis(500 + world.random(3_000))).await;
     }
 }
 

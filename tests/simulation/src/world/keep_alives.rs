@@ -22,9 +22,8 @@ const FIRST_ID: i64 = 1 << 60;
 /// The TTL of their leases, in election timeouts.
 const TTL_ELECTIONS: u32 = 3;
 
-/// The number of keep-alives in an election timeout, and the number after which the next client takes over.
+/// The number of keep-alives in an election timeout.
 const SENDS_PER_ELECTION: u32 = 4;
-const SENDS_MAX: u32 = 60;
 
 /// One client's member and leases.
 #[derive(Clone)]
@@ -93,7 +92,7 @@ impl Session {
         let interval = world.profile().election_timeout / SENDS_PER_ELECTION;
         let mut leap_count = world.state().leaps.len();
         let mut due_at = world.now();
-        for _ in 0..SENDS_MAX {
+        for _ in 0..SENDS_PER_ELECTION * world.profile().keeper_lifetime_elections {
             if world.is_over() {
                 break;
             }
