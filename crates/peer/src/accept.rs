@@ -105,8 +105,8 @@ async fn handle_connection<H: Host>(
     handshake: Handshake,
 ) {
     let from = socket.remote_address().map_or("unix".to_owned(), |from| from.to_string());
-    let time_limit = shared.transport.limits.at_least_default().accept();
-    let opened = timeout(time_limit, shake_hands(&shared, socket, accepts));
+    let limits = shared.transport.limits.at_least_default();
+    let opened = timeout(limits.accept(), shake_hands(&shared, socket, accepts));
     let Some(opened) = handshake.run(opened).await else {
         debug!(from, "peer connection closed: too many handshakes in progress");
         return;
@@ -125,7 +125,7 @@ async fn handle_connection<H: Host>(
         };
     match caller {
         Caller::Member { member, channel } => shared.host.serve(channel, member, tx, rx).await,
-        Caller::Joining => discovery::answer(&shared.host, has_certificate, tx, rx).await,
+        Caller::Joining => discovery::answer(&shared.host, limits, has_certificate, tx, rx).await,
     }
 }
 

@@ -31,61 +31,59 @@ use crate::step_limits::StepLimits;
 use crate::traffic::TrafficOf;
 use crate::url::ServerUrl;
 
-/// The limits for opening the connection.
-const LIMITS: StepLimits = StepLimits::DEFAULT;
+/// The time that a member may take for its reply, in which it waits for a leader. A round trip comes on top of it.
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(4);
 
-/// Time limit for the reply after the handshake. The member waits for a leader, but not as long.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
-
-/// Asks the member at `url` for the member list. The reply is returned unchecked.
-pub async fn discover(
-    url: &ServerUrl,
-    pool: &BufferPool,
-    tls: &PeerTls,
-) -> io::Result<DiscoverReply> {
-    discover_from(None, url, pool, tls).await
+/// Sends the requests of a joining member, each on a connection of its own.
+pub struct DiscoveryClient<'a> {
+    /// The address that connections come from. None lets the system choose.
+    pub local_address: Option<IpAddr>,
+    /// The pool for received messages.
+    pub pool: &'a BufferPool,
+    /// The rules for connections with TLS.
+    pub tls: &'a PeerTls,
+    /// The joining member's election timeout, which is the time that one round trip may take.
+    pub election_timeout: Duration,
 }
 
-/// Like [`discover`], over a connection from `local_address` if one is given.
-pub async fn discover_from(
-    local_address: Option<IpAddr>,
-    url: &ServerUrl,
-    pool: &BufferPool,
-    tls: &PeerTls,
-) -> io::Result<DiscoverReply> {
-    let (mut tx, mut rx) = connect(local_address, url, pool, tls).await?;
-    within_limit(ask(&mut tx, &mut rx)).await
+impl DiscoveryClient<'_> {
+    /// Asks the member at `url` for the member list. The reply is returned unchecked.
+    pub async fn discover(&self, url: &ServerUrl) -> io::Result<DiscoverReply> {
+        let (mut tx, mut rx) = self.connect(url).await?;
+        within_limit(self.limits(), ask(&mut tx, &mut rx)).await
+    }
+
+    /// Asks the member at `url` to let this member join.
+    pub async fn ask_to_join(
+        &self,
+        url: &ServerUrl,
+        credentials: &JoinCredentials,
+        newcomer: &Newcomer,
+    ) -> io::Result<JoinReply> {
+        let (mut tx, mut rx) = self.connect(url).await?;
+        within_limit(self.limits(), join::ask(&mut tx, &mut rx, credentials, newcomer)).await
+    }
+
+    async fn connect(&self, url: &ServerUrl) -> io::Result<(PeerTx, PeerRx)> {
+        let limits = self.limits();
+        let socket = dial(self.local_address, url, self.tls, limits).await?;
+        let (mut tx, mut rx) = pipe::pipe(socket, self.pool.clone());
+        let call = handshake::call_as_newcomer(&mut rx.frames, &mut tx.frames);
+        timeout(limits.handshake(), call).await.map_err(|_| HandshakeError::TimedOut)??;
+        pipe::open(&mut tx, &mut rx, TrafficOf::default());
+        Ok((tx, rx))
+    }
+
+    fn limits(&self) -> StepLimits {
+        StepLimits::new(self.election_timeout).for_joining()
+    }
 }
 
-/// Asks the member at `url` to let a newcomer join.
-pub async fn ask_to_join(
-    local_address: Option<IpAddr>,
-    url: &ServerUrl,
-    pool: &BufferPool,
-    tls: &PeerTls,
-    credentials: &JoinCredentials,
-    newcomer: &Newcomer,
-) -> io::Result<JoinReply> {
-    let (mut tx, mut rx) = connect(local_address, url, pool, tls).await?;
-    within_limit(join::ask(&mut tx, &mut rx, credentials, newcomer)).await
-}
-
-async fn connect(
-    local_address: Option<IpAddr>,
-    url: &ServerUrl,
-    pool: &BufferPool,
-    tls: &PeerTls,
-) -> io::Result<(PeerTx, PeerRx)> {
-    let socket = dial(local_address, url, tls, LIMITS).await?;
-    let (mut tx, mut rx) = pipe::pipe(socket, pool.clone());
-    let call = handshake::call_as_newcomer(&mut rx.frames, &mut tx.frames);
-    timeout(LIMITS.handshake(), call).await.map_err(|_| HandshakeError::TimedOut)??;
-    pipe::open(&mut tx, &mut rx, TrafficOf::default());
-    Ok((tx, rx))
-}
-
-async fn within_limit<T>(talking: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    timeout(ANSWER_TIME_MAX, talking).await?
+async fn within_limit<T>(
+    limits: StepLimits,
+    talking: impl Future<Output = io::Result<T>>,
+) -> io::Result<T> {
+    timeout(ANSWER_TIME_MAX + limits.round_trip(), talking).await?
 }
 
 /// Sends the request on a connection after its handshake.
@@ -100,11 +98,13 @@ pub(crate) async fn ask(tx: &mut impl PipeTx, rx: &mut impl PipeRx) -> io::Resul
 /// a verified one.
 pub(super) async fn answer<H: Host>(
     host: &H,
+    limits: StepLimits,
     has_certificate: bool,
     mut tx: PeerTx,
     mut rx: PeerRx,
 ) {
-    if let Err(error) = within_limit(answer_one(host, has_certificate, &mut tx, &mut rx)).await {
+    let answering = answer_one(host, has_certificate, &mut tx, &mut rx);
+    if let Err(error) = within_limit(limits, answering).await {
         debug!(%error, "cannot answer a discover request");
     }
 }

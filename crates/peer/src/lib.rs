@@ -59,7 +59,7 @@ pub use accept::Acceptor;
 #[allow(deprecated, reason = "programs written for earlier versions use it")]
 pub use compat::hostile;
 pub use cuts::PeerCuts;
-pub use discovery::{ask_to_join, discover, discover_from};
+pub use discovery::DiscoveryClient;
 pub use hash::{answer_hash, ask_hash, ask_report};
 pub use host::Host;
 pub use join::JoinCredentials;

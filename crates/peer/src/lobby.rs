@@ -21,10 +21,6 @@ use crate::{HANDSHAKES_MAX, handshake, pipe};
 /// Pause after a failed accept.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Time limit for a whole connection: the handshakes, and a round trip for the request.
-const SERVE_TIME_MAX: Duration =
-    StepLimits::DEFAULT.accept().saturating_add(StepLimits::DEFAULT.connect());
-
 /// Serves a [`Lobby`] on listeners.
 pub struct LobbyPort<'a> {
     /// Gives the answers.
@@ -35,16 +31,21 @@ pub struct LobbyPort<'a> {
     pub tls: &'a PeerTls,
     /// The pool for received messages.
     pub pool: &'a BufferPool,
+    /// This member's election timeout, which is the time that one round trip may take.
+    pub election_timeout: Duration,
 }
 
 impl LobbyPort<'_> {
     /// Accepts connections on one listener until dropped, which closes them.
     pub async fn run(&self, listener: &Listener) {
+        // A connection has time for the handshakes, and a round trip for its request.
+        let limits = StepLimits::new(self.election_timeout).at_least_default();
+        let time_limit = limits.accept() + limits.round_trip();
         let mut open = FuturesUnordered::new();
         loop {
             tokio::select! {
                 accepted = listener.accept(), if open.len() < HANDSHAKES_MAX => match accepted {
-                    Ok(socket) => open.push(timeout(SERVE_TIME_MAX, self.serve(listener, socket))),
+                    Ok(socket) => open.push(timeout(time_limit, self.serve(listener, socket))),
                     Err(_) => sleep(ACCEPT_PAUSE).await,
                 },
                 Some(served) = open.next() => {

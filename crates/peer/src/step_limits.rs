@@ -5,21 +5,31 @@
 
 use std::time::Duration;
 
+/// The time after which TCP sends a lost SYN again (RFC 6298).
+const SYN_RETRANSMISSION: Duration = Duration::from_secs(1);
+
 /// The limits, derived from the time that one round trip may take.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct StepLimits {
     round_trip: Duration,
+    connect: Duration,
 }
 
 impl StepLimits {
-    /// The limits for a process that is no member yet, and for questions that are not urgent.
+    /// The limits for the default election timeout. Questions that are not urgent never get shorter ones.
     pub(crate) const DEFAULT: StepLimits = StepLimits::new(Duration::from_secs(1));
 
     /// The limit for resolving a name, which does not depend on the distance to the peer.
     pub(crate) const RESOLVE: Duration = Duration::from_secs(2);
 
     pub(crate) const fn new(round_trip: Duration) -> StepLimits {
-        StepLimits { round_trip }
+        StepLimits { round_trip, connect: round_trip }
+    }
+
+    /// These limits, for the requests of a joining member. It exits if no peer answers, so one lost packet must not fail it.
+    pub(crate) fn for_joining(self) -> StepLimits {
+        let limits = self.at_least_default();
+        StepLimits { connect: limits.connect.saturating_add(SYN_RETRANSMISSION), ..limits }
     }
 
     /// These limits, or the default ones if those are longer.
@@ -27,9 +37,14 @@ impl StepLimits {
         StepLimits::new(self.round_trip.max(StepLimits::DEFAULT.round_trip))
     }
 
+    /// The limit for one round trip.
+    pub(crate) const fn round_trip(self) -> Duration {
+        self.round_trip
+    }
+
     /// The limit for the TCP handshake with one address.
     pub(crate) const fn connect(self) -> Duration {
-        self.round_trip
+        self.connect
     }
 
     /// The limit for the TLS handshake, which takes two round trips in TLS 1.2.

@@ -1,6 +1,7 @@
 //! Tests with two transports and an acceptor over real sockets.
 
 use std::io::{self, ErrorKind, Write};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,15 +18,27 @@ use tokio::task::JoinHandle;
 
 use super::frame::{FrameReader, FrameWriter};
 use super::{
-    Acceptor, CONNECTIONS_PER_MEMBER_MAX, Host, PeerRx, PeerTls, PeerTransport, PeerTx, discover,
-    handshake,
+    Acceptor, CONNECTIONS_PER_MEMBER_MAX, DiscoveryClient, Host, PeerRx, PeerTls, PeerTransport,
+    PeerTx, handshake,
 };
 use crate::socket::{BoundListener, Listener};
+use crate::step_limits::StepLimits;
 use crate::traffic::Traffic;
 use crate::url::Address;
 
 const CALLER: MemberId = MemberId(1);
 const CALLEE: MemberId = MemberId(2);
+
+/// Asks for the member list, as a joining member with a long election timeout.
+async fn discover(local_address: Option<IpAddr>, url: &str) -> io::Result<DiscoverReply> {
+    let client = DiscoveryClient {
+        local_address,
+        pool: &BufferPool::new(1 << 20),
+        tls: &PeerTls::default(),
+        election_timeout: Duration::from_secs(50),
+    };
+    client.discover(&url.parse().unwrap()).await
+}
 
 fn transport_of(cluster: ClusterId, member: MemberId) -> PeerTransport {
     let traffic = Traffic::new(&mut Registry::new());
@@ -140,7 +153,6 @@ async fn messages_pass_both_ways_over_tcp_and_unix_sockets() {
 async fn connections_come_from_the_local_address() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let urls = [format!("http://{}", listener.local_addr().unwrap())];
-    let (url, pool, tls) = (urls[0].parse().unwrap(), BufferPool::new(0), PeerTls::default());
     // An address of the other family cannot be used.
     for (local, wanted) in [("127.0.0.7", "127.0.0.7"), ("::1", "127.0.0.1")] {
         let local = local.parse().ok();
@@ -149,7 +161,7 @@ async fn connections_come_from_the_local_address() {
         // The connection is closed at once, which ends the call.
         let source = async || listener.accept().await.unwrap().1.ip().to_string();
         let (_, member) = tokio::join!(transport.connect(CALLEE, &urls, Channel::Hash), source());
-        let (_, joining) = tokio::join!(super::discover_from(local, &url, &pool, &tls), source());
+        let (_, joining) = tokio::join!(discover(local, &urls[0]), source());
         assert_eq!([member, joining], [wanted; 2]);
     }
 }
@@ -157,13 +169,28 @@ async fn connections_come_from_the_local_address() {
 #[tokio::test]
 async fn a_joining_member_gets_only_the_member_list() {
     let (url, mut accepted, _task) = callee(&loopback());
-    let pool = BufferPool::new(1 << 20);
-    let reply = discover(&url.parse().unwrap(), &pool, &PeerTls::default()).await.unwrap();
+    let reply = discover(None, &url).await.unwrap();
     assert_eq!((reply.cluster_id, reply.members[0].id), (9, CALLEE.0));
     assert!(accepted.try_recv().is_err());
     let closed = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-    let closed = format!("http://{closed}").parse().unwrap();
-    assert!(discover(&closed, &pool, &PeerTls::default()).await.is_err());
+    assert!(discover(None, &format!("http://{closed}")).await.is_err());
+}
+
+/// Regression test: a joining member had fixed limits, so no election timeout let it reach a very distant cluster.
+#[tokio::test]
+async fn a_joining_member_waits_as_long_as_its_election_timeout_allows() {
+    let (url, _accepted, _task) = callee(&loopback());
+    let relay = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let relay_url = format!("http://{}", relay.local_addr().unwrap());
+    let relaying = async {
+        let (mut caller, _) = relay.accept().await.unwrap();
+        tokio::time::sleep(StepLimits::DEFAULT.handshake() * 3 / 2).await;
+        let address = url.strip_prefix("http://").unwrap();
+        let mut member = tokio::net::TcpStream::connect(address).await.unwrap();
+        drop(tokio::io::copy_bidirectional(&mut caller, &mut member).await);
+    };
+    let (reply, ()) = tokio::join!(discover(None, &relay_url), relaying);
+    assert_eq!(reply.unwrap().cluster_id, 9);
 }
 
 #[tokio::test]

@@ -22,7 +22,7 @@ use super::handshake::{self, HandshakeError, Local};
 use super::pipe::{self, PeerRx, PeerTx};
 use super::tls::PeerTls;
 use crate::cuts::PeerCuts;
-use crate::discovery::ask_to_join;
+use crate::discovery::DiscoveryClient;
 use crate::join::JoinCredentials;
 use crate::step_limits::StepLimits;
 use crate::tls_trial;
@@ -206,9 +206,13 @@ impl Transport for PeerTransport {
     async fn announce(&self, url: &str, announcement: Newcomer) -> io::Result<JoinReply> {
         let credentials = self.join_credentials.as_deref().ok_or(io::ErrorKind::Unsupported)?;
         let url = url.parse().map_err(io::Error::other)?;
-        let PeerTransport { local_address, pool, tls, .. } = self;
-        let reply =
-            ask_to_join(*local_address, &url, pool, tls, credentials, &announcement).await?;
+        let client = DiscoveryClient {
+            local_address: self.local_address,
+            pool: &self.pool,
+            tls: &self.tls,
+            election_timeout: self.limits.round_trip(),
+        };
+        let reply = client.ask_to_join(&url, credentials, &announcement).await?;
         let is_cut = |id| self.cuts.as_ref().is_some_and(|cuts| cuts.contains(MemberId(id)));
         match &reply.outcome {
             Some(Outcome::Deferral(deferral)) if is_cut(deferral.holder_id) => {

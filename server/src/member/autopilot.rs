@@ -10,7 +10,7 @@ use kvorum_consensus::{
     TokioRuntime, identify_by_autopilot,
 };
 use kvorum_peer::socket::{BoundListener, Listener};
-use kvorum_peer::{JoinCredentials, LobbyPort, PeerTls, ask_to_join};
+use kvorum_peer::{DiscoveryClient, JoinCredentials, LobbyPort, PeerTls};
 use kvorum_proto::peer::{JoinReply, Newcomer};
 use kvorum_types::MemberId;
 
@@ -73,10 +73,16 @@ impl Pilot<'_> {
         };
         let listeners = sockets.peers.iter().map(listen).collect::<Result<Vec<_>, _>>()?;
         let lobby = &Lobby::default();
-        let port = LobbyPort { lobby, credentials: self.credentials, tls: self.tls, pool };
+        let election_timeout = spec.config.raft.election_timeout;
+        let port = LobbyPort {
+            lobby,
+            credentials: self.credentials,
+            tls: self.tls,
+            pool,
+            election_timeout,
+        };
         let disk = &**disk;
         let Dirs { member: member_dir, wal: wal_dir, .. } = dirs;
-        let election_timeout = spec.config.raft.election_timeout;
         let arrival =
             Arrival { disk, member_dir, wal_dir, autopilot, election_timeout, failure, lobby };
         let identity = tokio::select! {
@@ -96,9 +102,14 @@ impl JoinPeers for Pilot<'_> {
     async fn ask(&self, url: &str, newcomer: Newcomer) -> io::Result<JoinReply> {
         let Opening { spec, pool, .. } = self.opening;
         let url = url.parse().map_err(io::Error::other)?;
-        let from = spec.config.network.peer_local_address;
+        let client = DiscoveryClient {
+            local_address: spec.config.network.peer_local_address,
+            pool,
+            tls: self.tls,
+            election_timeout: spec.config.raft.election_timeout,
+        };
         let newcomer = Newcomer { is_observer: spec.config.role.is_observer, ..newcomer };
-        ask_to_join(from, &url, pool, self.tls, self.credentials, &newcomer).await
+        client.ask_to_join(&url, self.credentials, &newcomer).await
     }
 
     #[cfg(feature = "backup")]

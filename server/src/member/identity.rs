@@ -3,7 +3,7 @@
 use std::io;
 
 use kvorum_consensus::{Discovery, Identity, IdentityError, identify};
-use kvorum_peer::{PeerTls, discover_from};
+use kvorum_peer::{DiscoveryClient, PeerTls};
 use kvorum_pool::BufferPool;
 use kvorum_proto::peer::{DiscoverReply, DiscoveredMember};
 
@@ -52,7 +52,13 @@ impl Discovery for ListedMembers<'_> {
 
     async fn ask(&self, url: &str) -> io::Result<DiscoverReply> {
         let url = url.parse().map_err(io::Error::other)?;
-        discover_from(self.config.network.peer_local_address, &url, self.pool, self.tls).await
+        let client = DiscoveryClient {
+            local_address: self.config.network.peer_local_address,
+            pool: self.pool,
+            tls: self.tls,
+            election_timeout: self.config.raft.election_timeout,
+        };
+        client.discover(&url).await
     }
 
     fn find_self<'a>(
