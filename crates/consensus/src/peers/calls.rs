@@ -3,6 +3,10 @@
 //! The connection is opened for the first request, and again after it broke. A task of its own opens it, so a caller that
 //! gives up does not abort the attempt: connecting to a distant peer takes longer than most callers wait.
 //!
+//! A connection can stall while its peer is reachable. After a partition of 6 s, for example, TCP may wait 5 s more before it
+//! retransmits, and a new connection works at once. So a caller can **retire** a silent connection: later requests open a new
+//! one, and the requests that were sent already can still get their replies.
+//!
 //! If no reply comes, the error says whether the request can have reached the peer. Only a request that certainly did not
 //! may be repeated by a caller that must not send it twice.
 
@@ -21,7 +25,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::dialer::Dialer;
 use super::messages::codec;
-use crate::environment::{Channel, PipeRx, PipeTx, RepeatLimit, Runtime, Transport, spawn};
+use crate::environment::{Channel, Clock, PipeRx, PipeTx, RepeatLimit, Runtime, Transport, spawn};
 
 /// Size of a connection's send queue. Callers wait while it is full.
 const REQUESTS_MAX: usize = 64;
@@ -41,6 +45,8 @@ pub(crate) enum CallError {
 pub(crate) struct Calls<T: Transport> {
     target: Arc<Target<T>>,
     connection: Mutex<Option<Connection>>,
+    /// The connections that take no more requests, and on which callers still waited at the last check.
+    retired: Mutex<Vec<Connection>>,
 }
 
 /// The peer and the channel, as the task of a connection needs them.
@@ -56,6 +62,7 @@ struct Target<T: Transport> {
 struct Connection {
     /// The send queue. An open connection is closed when the last clone is dropped.
     queue: mpsc::Sender<Request>,
+    pending: SharedReplies,
     /// Dropping this aborts the attempt to connect.
     _wanted: oneshot::Sender<()>,
 }
@@ -75,6 +82,14 @@ struct PendingReplies {
     by_id: BTreeMap<u64, oneshot::Sender<Result<Body, CallError>>>,
     /// The connection is closed: no more replies come.
     closed: bool,
+    /// The time of the first request since the last reply. None if no request was sent since.
+    silent_since: Option<Duration>,
+}
+
+impl PendingReplies {
+    fn has_waiting_caller(&self) -> bool {
+        self.by_id.values().any(|reply| !reply.is_closed())
+    }
 }
 
 type SharedReplies = Arc<Mutex<PendingReplies>>;
@@ -82,7 +97,7 @@ type SharedReplies = Arc<Mutex<PendingReplies>>;
 impl<T: Transport> Calls<T> {
     pub(crate) fn new(dialer: Arc<Dialer<T>>, to: MemberId, channel: Channel) -> Calls<T> {
         let target = Target { dialer, to, channel, connection_count: AtomicU64::new(0) };
-        Calls { target: Arc::new(target), connection: Mutex::new(None) }
+        Calls { target: Arc::new(target), connection: Mutex::new(None), retired: Mutex::default() }
     }
 
     /// Number of connections opened so far, including the current one.
@@ -111,9 +126,26 @@ impl<T: Transport> Calls<T> {
         reply.ok().and_then(Result::ok).unwrap_or(Err(CallError::Lost))
     }
 
+    /// Begins to open the connection, so that the first request need not wait for that.
+    pub(crate) fn open<R: Runtime>(&self) {
+        drop(self.queue::<R>());
+    }
+
+    /// Retires the connection if no reply at all has arrived for `silence_max` after a request.
+    pub(crate) fn retire_if_silent(&self, silence_max: Duration) {
+        let now = self.target.dialer.greeter.clock.now();
+        let silent = self.connection.lock().take_if(|connection| {
+            connection.pending.lock().silent_since.is_some_and(|since| now >= since + silence_max)
+        });
+        let mut retired = self.retired.lock();
+        retired.extend(silent);
+        retired.retain(|connection| connection.pending.lock().has_waiting_caller());
+    }
+
     /// Closes the connection once its last request is sent, or aborts the attempt to open it.
     pub(crate) fn close(&self) {
         *self.connection.lock() = None;
+        self.retired.lock().clear();
     }
 
     async fn enqueue<R: Runtime>(
@@ -137,8 +169,13 @@ impl<T: Transport> Calls<T> {
         let connection = slot.get_or_insert_with(|| {
             let (queue, requests) = mpsc::channel(REQUESTS_MAX);
             let (wanted, unwanted) = oneshot::channel();
-            spawn::<R>(self.target.clone().run_connection::<R>(requests, unwanted));
-            Connection { queue, _wanted: wanted }
+            let pending = SharedReplies::default();
+            spawn::<R>(self.target.clone().run_connection::<R>(
+                requests,
+                pending.clone(),
+                unwanted,
+            ));
+            Connection { queue, pending, _wanted: wanted }
         });
         connection.queue.clone()
     }
@@ -149,6 +186,7 @@ impl<T: Transport> Target<T> {
     async fn run_connection<R: Runtime>(
         self: Arc<Self>,
         mut queue: mpsc::Receiver<Request>,
+        pending: SharedReplies,
         unwanted: oneshot::Receiver<()>,
     ) {
         let connecting = Box::pin(self.dialer.connect::<R>(self.to, self.channel));
@@ -160,7 +198,7 @@ impl<T: Transport> Target<T> {
             Select2::Second(Ok(pipe)) => pipe,
         };
         self.connection_count.fetch_add(1, Ordering::AcqRel);
-        let pending = SharedReplies::default();
+        let clock = self.dialer.greeter.clock.clone();
         let (ended_tx, ended): (oneshot::Sender<()>, _) = oneshot::channel();
         let receiving = pending.clone();
         spawn::<R>(async move {
@@ -168,7 +206,7 @@ impl<T: Transport> Target<T> {
             drop(ended_tx);
         });
         // Sending ends with receiving. Then the queue is closed, and the next request opens a new connection.
-        R::select2(pin!(send_requests(tx, &mut queue, &pending)), ended).await;
+        R::select2(pin!(send_requests(tx, &mut queue, &pending, &clock)), ended).await;
         fail_queued(queue, io::ErrorKind::ConnectionReset.into());
         fail_pending(&pending);
     }
@@ -182,6 +220,7 @@ async fn send_requests(
     mut tx: impl PipeTx,
     queue: &mut mpsc::Receiver<Request>,
     pending: &SharedReplies,
+    clock: &Clock,
 ) {
     let mut id = 0;
     while let Some(Request { body, reply, unsent }) = queue.recv().await {
@@ -191,7 +230,7 @@ async fn send_requests(
         }
         id += 1;
         // Registered before sending, because the reply can arrive before `send` returns.
-        if !wait_for_reply(pending, id, reply) {
+        if !wait_for_reply(pending, id, reply, clock.now()) {
             break;
         }
         if tx.send(&[codec::encode(id, body)]).await.is_err() {
@@ -215,6 +254,7 @@ fn wait_for_reply(
     pending: &SharedReplies,
     id: u64,
     reply: oneshot::Sender<Result<Body, CallError>>,
+    now: Duration,
 ) -> bool {
     let mut pending = pending.lock();
     if pending.closed {
@@ -224,6 +264,7 @@ fn wait_for_reply(
     // Drop the entries of callers that have given up.
     pending.by_id.retain(|_, reply| !reply.is_closed());
     pending.by_id.insert(id, reply);
+    pending.silent_since.get_or_insert(now);
     true
 }
 
@@ -236,8 +277,9 @@ async fn receive_replies(
     while let Ok(Some(message)) = rx.receive().await {
         match codec::decode(message) {
             Ok((id, body)) => {
-                let reply = pending.lock().by_id.remove(&id);
-                if let Some(reply) = reply {
+                let mut pending = pending.lock();
+                pending.silent_since = None;
+                if let Some(reply) = pending.by_id.remove(&id) {
                     let _ = reply.send(Ok(body));
                 }
             }

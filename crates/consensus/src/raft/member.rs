@@ -175,6 +175,7 @@ impl<E: Environment> RaftMember<E> {
         let peer = self.peers.get(leader.id);
         // The leader may have to pass a read barrier first.
         let time_limit = self.round_trips.to(leader.id) + self.barrier_time_max();
+        peer.forward.retire_if_silent(time_limit);
         let asking = E::timeout(time_limit, peer.forward.call::<E::Runtime>(request));
         match E::select2(pin!(asking), pin!(self.leader_is_replaced(leader))).await {
             Select2::First(reply) => reply.ok()?.ok(),

@@ -119,6 +119,23 @@ fn a_lease_survives_a_leader_that_cannot_apply() {
     });
 }
 
+/// Regression test: after a partition the TTL ran again, while a follower still sent its keep-alives on a connection that waited
+/// for TCP's next retransmission.
+#[test]
+fn a_lease_survives_a_stalled_connection_from_its_follower_to_the_leader() {
+    simulate(|| async {
+        let (cluster, leader) = with_lease(Plan::members(3)).await;
+        let follower = cluster.other_than(leader);
+        assert_eq!(follower.member.keep_alive(LEASE).await, Ok(TTL));
+        cluster.network.stall_connections(follower.id, leader);
+        for _ in 0..2 * TTL {
+            sleep(Duration::from_secs(1)).await;
+            assert_eq!(follower.member.keep_alive(LEASE).await, Ok(TTL));
+        }
+        cluster.stop().await;
+    });
+}
+
 /// The outage is too short to pause the TTL, and the deadline lies within it.
 #[test]
 fn a_keep_alive_that_arrives_before_the_deadline_wins_against_the_expiry() {

@@ -78,6 +78,8 @@ pub(super) struct Links {
 pub(super) struct Connection {
     pub between: Way,
     pub is_broken: AtomicBool,
+    /// True if nothing arrives on this connection, although its link works.
+    pub is_stalled: AtomicBool,
 }
 
 impl Links {
@@ -235,10 +237,20 @@ impl Links {
         self.connections.retain(|connection| !connection.is_broken.load(Ordering::Relaxed));
     }
 
+    pub fn stall(&self, between: Way) {
+        for connection in self.connections.iter().filter(|it| it.between == between) {
+            connection.is_stalled.store(true, Ordering::Relaxed);
+        }
+    }
+
     pub fn connect(&mut self, between: Way) -> Arc<Connection> {
         // Forget connections that are no longer used.
         self.connections.retain(|connection| Arc::strong_count(connection) > 1);
-        let connection = Arc::new(Connection { between, is_broken: AtomicBool::new(false) });
+        let connection = Arc::new(Connection {
+            between,
+            is_broken: AtomicBool::new(false),
+            is_stalled: AtomicBool::new(false),
+        });
         self.connections.push(connection.clone());
         connection
     }

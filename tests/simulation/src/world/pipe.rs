@@ -192,7 +192,9 @@ impl Rx {
     /// Waits for bytes that are due at `time`, and for the repair of their link.
     async fn arrive(&self, time: u64) -> io::Result<()> {
         sleep_until(time).await;
-        while self.world.state().links.is_cut(self.way, self.connection.between) {
+        while self.connection.is_stalled.load(Ordering::Relaxed)
+            || self.world.state().links.is_cut(self.way, self.connection.between)
+        {
             self.check_open()?;
             SimRuntime::sleep(LOOK).await;
         }

@@ -69,6 +69,12 @@ impl World {
         self.state().links.break_where(|(caller, callee)| caller == id || callee == id);
     }
 
+    /// Stalls the connections that the first machine has opened to the second, while new connections work. That happens after a
+    /// partition, while TCP waits for its next retransmission, and when a NAT has forgotten a connection.
+    pub fn stall_connections(&self, way: Way) {
+        self.state().links.stall(way);
+    }
+
     /// Lets the clock of a machine go back, as no real one does. It must have leapt ahead by as much before.
     pub fn step_back(&self, id: MachineId, by: Duration) {
         let by = super::nanos(by);

@@ -64,6 +64,7 @@ impl<E: Environment> LeaderPublisher<E> {
             self.lease_deadlines.set_leadership(leading_term, self.raft.barrier_time_max());
             if has_changed {
                 self.proposals.leadership_changed();
+                self.connect_to_leader(voted);
             }
             let settling = voted.is_some() && !is_confirmed;
             let interval = self.raft.interval(self.raft.heartbeat_interval());
@@ -81,6 +82,14 @@ impl<E: Environment> LeaderPublisher<E> {
                 }
                 return;
             }
+        }
+    }
+
+    /// Opens a follower's connection for read barriers and keep-alives. Connecting to a distant leader takes longer than a backup
+    /// waits for its read barrier.
+    fn connect_to_leader(&self, leader: Option<VotedLeader>) {
+        if let Some(leader) = leader.filter(|leader| !self.raft.is_me(leader.id)) {
+            self.raft.peers.get(leader.id).forward.open::<E::Runtime>();
         }
     }
 

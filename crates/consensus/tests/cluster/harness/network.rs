@@ -149,6 +149,11 @@ impl Network {
         self.world.block(&[way(caller, callee)], how);
     }
 
+    /// Stalls the connections that `caller` has opened to `callee`. New connections work.
+    pub fn stall_connections(&self, caller: MemberId, callee: MemberId) {
+        self.world.stall_connections(way(caller, callee));
+    }
+
     /// Ends all cuts and blocks.
     pub fn heal(&self) {
         self.world.heal();
