@@ -15,6 +15,10 @@ pub const WITNESS: MemberId = MemberId(u64::MAX);
 /// The number of election timeouts for which a follower that answers may take no entries.
 pub const STALL_ELECTIONS: u32 = 2;
 
+/// The round trips that come on top of that time. A new leader needs three to connect with TLS, one to compare the logs, and one
+/// for its first entry.
+const STALL_ROUND_TRIPS: u32 = 5;
+
 /// A holder refreshes the record this many times in a check interval.
 const REFRESHES: u32 = 3;
 
@@ -50,10 +54,12 @@ pub struct Facts {
 pub struct Follower {
     /// True if its connections are closed, and its port refuses new ones.
     pub is_dead: bool,
-    /// The time since it last answered a probe.
+    /// The time since it last answered a probe, or reported a further part of an append.
     pub silence: Duration,
-    /// The time for which it has not confirmed the leader, or has taken none of the entries that wait.
+    /// The time for which it has not confirmed the leader, or has taken no part of the entries that wait.
     pub stall: Duration,
+    /// The measured round trip to it.
+    pub round_trip: Duration,
     /// True if clients would have to wait for it to catch up.
     pub is_behind: bool,
 }
@@ -126,7 +132,8 @@ impl Facts {
         self.followers.iter().filter(|it| {
             !it.is_dead
                 && it.silence < silence_max(self.election_timeout)
-                && it.stall < STALL_ELECTIONS * self.election_timeout
+                && it.stall
+                    < STALL_ELECTIONS * self.election_timeout + STALL_ROUND_TRIPS * it.round_trip
         })
     }
 }
@@ -144,6 +151,7 @@ mod tests {
             is_dead: letter == 'd',
             silence: if letter == 's' { SECOND } else { SECOND / 2 },
             stall: if letter == 'h' { 2 * SECOND } else { SECOND },
+            round_trip: Duration::ZERO,
             is_behind: letter == 'b',
         };
         Facts {

@@ -138,6 +138,7 @@ impl<E: Environment> PeerService<E> {
                 // A full queue holds replies, which show progress as well.
                 drop(outgoing.try_send(Outgoing::Progress));
                 if let Some(vote) = leader_vote.filter(|vote| self.follows(vote)) {
+                    self.peers.get(MemberId(vote.leader_id.voted_for)).record_progress();
                     self.raft.leadership.heard_leader();
                     self.feed_heartbeat(vote, None);
                 }

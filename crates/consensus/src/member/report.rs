@@ -208,7 +208,11 @@ impl<E: Environment> Member<E> {
         let is_stuck = |before: u64, after: u64| before == after && after < target(now);
         // A new leader gives no read index before it has committed an entry.
         let has_met_election = self.status().term != term;
-        if is_stuck(before.committed, now.committed) {
+        let has_own_backlog = is_stuck(before.durable, now.durable)
+            || (before.applied == now.applied && now.applied < before.committed.min(target(now)));
+        if !has_own_backlog && self.awaits_long_append(now.committed) {
+            Progress::Slow
+        } else if is_stuck(before.committed, now.committed) {
             Progress::NotCommitting
         } else if before.applied == now.applied
             && (!has_passed_barrier || now.applied < target(now))
@@ -220,6 +224,23 @@ impl<E: Environment> Member<E> {
             Progress::NoLeader
         } else {
             Progress::Slow
+        }
+    }
+
+    /// True if the append that this member waits for is still crossing a narrow link. A follower waits for its leader's append. A
+    /// leader waits until a quorum has the entry after `committed_index`.
+    fn awaits_long_append(&self, committed_index: u64) -> bool {
+        let raft = &self.inner.raft;
+        let mut transferring = self.inner.health.others();
+        transferring
+            .retain(|id| raft.peers.get(*id).time_since_progress() < raft.reply_time_max(*id));
+        let has_entry = |id| raft.matched(id).is_some_and(|last| last.index > committed_index);
+        match raft.leader() {
+            Some(leader) if raft.is_me(leader) => {
+                raft.is_quorum(|id| has_entry(id) || transferring.contains(&id))
+            }
+            Some(leader) => transferring.contains(&leader),
+            None => false,
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use kvorum_types::MemberId;
@@ -15,7 +15,7 @@ use super::dialer::Dialer;
 use super::greeting::Greeter;
 use super::refusals::Refusals;
 use super::versions::Versions;
-use crate::environment::{Channel, RepeatLimit, Transport};
+use crate::environment::{Channel, Clock, RepeatLimit, Transport};
 
 /// The most rounds that confirm reads at a time. Under load a read waits for a part of a round trip before its round begins.
 pub(crate) const ROUNDS_MAX: usize = 4;
@@ -35,8 +35,9 @@ pub(crate) struct Peer<T: Transport> {
     pub(crate) confirmations: Semaphore,
     /// The first index whose entry the log still keeps for this peer.
     kept_from: AtomicU64,
-    /// True if the peer has reported progress on an append since [`Peer::take_progress`].
-    has_progressed: AtomicBool,
+    /// The time at which a part of a long append last crossed the link, in either direction.
+    progressed_at: Mutex<Option<Duration>>,
+    clock: Arc<Clock>,
 }
 
 impl<T: Transport> Peer<T> {
@@ -48,14 +49,17 @@ impl<T: Transport> Peer<T> {
         self.repair.close();
     }
 
-    /// Records that a further part of a long append has reached the peer.
+    /// Records that a further part of a long append has reached the peer, or has arrived from it.
     pub(crate) fn record_progress(&self) {
-        self.has_progressed.store(true, Ordering::Relaxed);
+        *self.progressed_at.lock() = Some(self.clock.now());
     }
 
-    /// True if a part of an append has reached the peer since the last call.
-    pub(crate) fn take_progress(&self) -> bool {
-        self.has_progressed.swap(false, Ordering::Relaxed)
+    /// The time since a part of a long append last crossed the link. `Duration::MAX` if none has.
+    ///
+    /// While an append crosses a narrow link, no log index moves for seconds, and other messages are delayed. So whatever judges
+    /// a member by its indexes or by its silence must count this progress too.
+    pub(crate) fn time_since_progress(&self) -> Duration {
+        self.progressed_at.lock().map_or(Duration::MAX, |at| self.clock.now().saturating_sub(at))
     }
 
     /// Ends the peer's append stream if it still needs an entry up to `last`. False if that was requested before.
@@ -116,7 +120,8 @@ impl<T: Transport> Peers<T> {
             repair: calls(Channel::Forward),
             confirmations: Semaphore::new(ROUNDS_MAX),
             kept_from: AtomicU64::new(0),
-            has_progressed: AtomicBool::new(false),
+            progressed_at: Mutex::new(None),
+            clock: self.dialer.greeter.clock.clone(),
         }
     }
 

@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use futures_util::future::join_all;
-use kvorum_consensus::{Channel, Settings};
+use futures_util::future::{join, join_all};
+use kvorum_consensus::{Channel, Freshness, Settings};
 use kvorum_policy::doctor::{Answer, Finding, Reply, Step, diagnose};
+use kvorum_proto::admin::Severity;
 use kvorum_types::{LeaseId, MemberId};
 
 use crate::harness::{
@@ -292,7 +293,7 @@ fn a_large_put_crosses_a_narrow_link_once_as_the_first_append_of_a_connection() 
             sleep(Duration::from_millis(100)).await;
             cluster.network.reset(leader, follower.id);
         };
-        futures_util::future::join(put, reset).await.0.expect("a put");
+        join(put, reset).await.0.expect("a put");
         cluster.agree().await;
         let sent_count = bytes.load(Ordering::Relaxed) / VALUE_BYTES;
         assert_eq!(sent_count, 2, "once before the reset, and once after it");
@@ -332,7 +333,7 @@ fn a_large_put_does_not_delay_the_commit_of_the_one_before() {
             drop(leader.put("second", &noise(2, 1_000_000)).await);
         };
         let value = noise(1, 400_000);
-        let (first, ()) = futures_util::future::join(leader.put("first", &value), second).await;
+        let (first, ()) = join(leader.put("first", &value), second).await;
         first.expect("a put");
         cluster.agree().await;
         cluster.stop().await;
@@ -368,6 +369,67 @@ fn a_snapshot_crosses_a_narrow_link_in_one_transfer() {
         sleep(seconds(90)).await;
         cluster.agree().await;
         assert_eq!(snapshots.load(Ordering::Relaxed), 1);
+        cluster.stop().await;
+    });
+}
+
+/// Lets time pass, and checks that no member holds the witness meanwhile.
+async fn assert_witness_stays_free(cluster: &Cluster, time: Duration) {
+    let end = now() + time;
+    while now() < end {
+        for node in &cluster.nodes {
+            let witness = node.member.witness().expect("a witness");
+            assert!(witness.has_vote && witness.holder.is_none(), "{witness:?}");
+        }
+        sleep(Duration::from_millis(20)).await;
+    }
+}
+
+/// Regression test: the follower counted as lost while the put arrived, so the put was acknowledged from one disk.
+#[test]
+fn a_large_put_on_a_narrow_link_waits_for_the_follower_despite_a_witness() {
+    simulate(|| async {
+        let cluster = Cluster::announced(Plan { has_witness: true, ..plan(2) }).await;
+        sleep(seconds(5)).await;
+        cluster.network.narrow(NARROW);
+        let leader = cluster.node(cluster.leader().await);
+        let value = noise(1, 600_000);
+        let watching = assert_witness_stays_free(&cluster, seconds(8));
+        join(leader.put("large", &value), watching).await.0.expect("a put");
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn a_new_far_leader_does_not_hold_the_witness_while_it_connects() {
+    simulate(|| async {
+        let cluster = far_cluster(Plan { has_witness: true, ..plan(2) }).await;
+        sleep(seconds(10)).await;
+        let leader = cluster.node(cluster.leader().await);
+        let target = cluster.other_than(leader.id).id;
+        let watching = assert_witness_stays_free(&cluster, seconds(12));
+        join(leader.member.transfer_leadership(Some(target)), watching)
+            .await
+            .0
+            .expect("a transfer");
+        cluster.stop().await;
+    });
+}
+
+/// Regression test: the follower had to connect first, which took longer than a backup waits for a quorum.
+#[test]
+fn the_first_backup_at_a_far_follower_of_a_new_leader_is_linearizable() {
+    simulate(|| async {
+        let cluster = far_cluster(plan(3)).await;
+        let old = cluster.node(cluster.leader().await);
+        let target = cluster.other_than(old.id).id;
+        // Closes the connections from the time of the bootstrap.
+        cluster.network.reset(old.id, target);
+        sleep(seconds(15)).await;
+        old.member.transfer_leadership(Some(target)).await.expect("a transfer");
+        sleep(seconds(10)).await;
+        let barrier = old.member.recovery_barrier(3 * ROUND_TRIP).await;
+        assert_eq!(barrier, Ok(Freshness::Linearizable));
         cluster.stop().await;
     });
 }
@@ -419,5 +481,36 @@ fn the_doctor_advises_no_restart_while_far_members_recover_from_one() {
             }
             cluster.stop().await;
         }
+    });
+}
+
+/// Regression test: the doctor judged by the indexes of the logs alone, and advised restarts that would have aborted the append.
+#[test]
+fn the_doctor_reports_no_stall_while_a_large_append_arrives() {
+    simulate(|| async {
+        let cluster = Cluster::announced(plan(3)).await;
+        sleep(seconds(5)).await;
+        cluster.network.narrow(NARROW);
+        let leader = cluster.node(cluster.leader().await);
+        let assert_only_slow = async || {
+            sleep(seconds(1)).await;
+            let findings = examine(&cluster).await;
+            let kinds: Vec<_> = findings.iter().map(|it| (it.severity, it.kind)).collect();
+            assert_eq!(kinds, [(Severity::Warning, "member-behind")]);
+        };
+
+        // The leader waits for both followers.
+        join(leader.put("first", &noise(1, 600_000)), assert_only_slow()).await.0.expect("a put");
+        cluster.agree().await;
+
+        // One follower gets an entry that the others have committed.
+        let late = cluster.other_than(leader.id).id;
+        cluster.network.isolate(late, &[leader.id]);
+        leader.put("second", &noise(2, 600_000)).await.expect("a put");
+        cluster.network.reset(late, leader.id);
+        cluster.network.heal();
+        sleep(seconds(1)).await;
+        assert_only_slow().await;
+        cluster.stop().await;
     });
 }

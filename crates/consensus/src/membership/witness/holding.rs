@@ -110,11 +110,13 @@ impl<E: Environment> WitnessTasks<E> {
         let timeout = self.raft.election_timeout();
         let Pace { stall, round_time, .. } = self.pace(id, history);
         let is_steady = round_time.is_some_and(|time| time < policy::STALL_ELECTIONS * timeout);
-        let silence = self.health.peer_health.downtimes.of(id, now).time;
+        let since_progress = self.raft.peers.get(id).time_since_progress();
+        let silence = self.health.peer_health.downtimes.of(id, now).time.min(since_progress);
         Follower {
             is_dead: silence < policy::silence_max(timeout) && self.health.is_dead(id).await,
             silence,
-            stall,
+            stall: stall.min(since_progress),
+            round_trip: self.raft.round_trips.to(id),
             is_behind: !is_steady && !self.raft.keeps_up(id, timeout / 2),
         }
     }

@@ -64,7 +64,6 @@ impl Heartbeats {
         self.in_flight.push_back(follower.call(request).boxed());
         let next = poll_fn(|context| self.take_newest(context).map_or(Poll::Pending, Poll::Ready));
         let answer = R::timeout(wait_max, next).await.ok().or(earlier);
-        let has_progressed = peer.take_progress();
         match answer {
             Some((named, Ok(Body::AppendReply(mut reply)))) => {
                 // A conflict with an entry that openraft no longer assumes shows only that the follower is in touch.
@@ -75,7 +74,7 @@ impl Heartbeats {
             }
             Some((_, Ok(_))) => Err(lost("the peer answered a heartbeat with another message")),
             Some((_, Err(error))) => Err(call_error(&error)),
-            None if has_progressed => Ok(Ok(prev)),
+            None if peer.time_since_progress() <= wait_max => Ok(Ok(prev)),
             None => Err(lost("the peer has not answered a heartbeat yet")),
         }
     }
