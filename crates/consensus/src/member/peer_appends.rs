@@ -16,7 +16,7 @@ use tokio::task::coop::unconstrained;
 use super::peer_service::{AppendResponse, PeerService};
 use crate::environment::{Environment, PipeRx, PipeTx, Runtime};
 use crate::peers::messages::{CodecError, Entry, TypeConfig, Vote, codec, log_id, position};
-use crate::peers::{Rx, Tx};
+use crate::peers::{AppendProgress, Rx, Tx};
 use crate::raft::Syncs;
 
 /// The most appends of one connection in Raft at a time.
@@ -70,7 +70,7 @@ impl<E: Environment> PeerService<E> {
         let (pending_tx, pending) = mpsc::channel(APPENDS_MAX);
         let connection = Connection::default();
         let receiving = async {
-            if let Err(error) = self.receive_appends(rx, pending_tx, &connection).await {
+            if let Err(error) = self.receive_appends(from, rx, pending_tx, &connection).await {
                 self.warn_unreadable(from, &error);
             }
         };
@@ -81,13 +81,15 @@ impl<E: Environment> PeerService<E> {
 
     async fn receive_appends(
         &self,
+        from: MemberId,
         mut rx: Rx<E>,
         pending: mpsc::Sender<Outgoing<E::Runtime>>,
         connection: &Connection,
     ) -> Result<(), CodecError> {
+        let progress = &self.peers.get(from).append_progress;
         let mut leader_vote = None;
         while let Ok(Some(message)) =
-            rx.receive_with_progress(self.progress_reporter(&pending, leader_vote)).await
+            rx.receive_with_progress(self.progress_reporter(progress, &pending, leader_vote)).await
         {
             *connection.received_at.lock() = self.raft.now();
             let (id, append) = match codec::decode(message)? {
@@ -108,6 +110,9 @@ impl<E: Environment> PeerService<E> {
             let request = codec::append_from_wire::<E::Runtime>(append)?;
             let vote = request.vote;
             leader_vote = Some(vote);
+            if !request.entries.is_empty() {
+                progress.record_completion();
+            }
             let prev = request.prev_log_id.as_ref().map(position);
             let last = request.entries.last().map(Entry::position).or(prev);
             // Closed without an answer: the peer tries again.
@@ -124,6 +129,7 @@ impl<E: Environment> PeerService<E> {
     /// The parts also count as a heartbeat of the leader with `leader_vote`, since they may fill the link and hold up the real ones.
     fn progress_reporter(
         &self,
+        progress: &AppendProgress,
         outgoing: &mpsc::Sender<Outgoing<E::Runtime>>,
         leader_vote: Option<Vote>,
     ) -> impl FnMut(usize) {
@@ -135,10 +141,10 @@ impl<E: Environment> PeerService<E> {
             if is_due && arrived_bytes >= reported_bytes + PROGRESS_BYTES_MIN {
                 reported_at = Some(now);
                 reported_bytes = arrived_bytes;
+                progress.record_part();
                 // A full queue holds replies, which show progress as well.
                 drop(outgoing.try_send(Outgoing::Progress));
                 if let Some(vote) = leader_vote.filter(|vote| self.follows(vote)) {
-                    self.peers.get(MemberId(vote.leader_id.voted_for)).record_progress();
                     self.raft.leadership.heard_leader();
                     self.feed_heartbeat(vote, None);
                 }

@@ -232,8 +232,7 @@ impl<E: Environment> Member<E> {
     fn awaits_long_append(&self, committed_index: u64) -> bool {
         let raft = &self.inner.raft;
         let mut transferring = self.inner.health.others();
-        transferring
-            .retain(|id| raft.peers.get(*id).time_since_progress() < raft.reply_time_max(*id));
+        transferring.retain(|id| raft.time_since_useful_progress(*id) < raft.reply_time_max(*id));
         let has_entry = |id| raft.matched(id).is_some_and(|last| last.index > committed_index);
         match raft.leader() {
             Some(leader) if raft.is_me(leader) => {

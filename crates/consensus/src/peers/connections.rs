@@ -10,12 +10,13 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::addresses::Addresses;
+use super::append_progress::AppendProgress;
 use super::calls::Calls;
 use super::dialer::Dialer;
 use super::greeting::Greeter;
 use super::refusals::Refusals;
 use super::versions::Versions;
-use crate::environment::{Channel, Clock, RepeatLimit, Transport};
+use crate::environment::{Channel, RepeatLimit, Transport};
 
 /// The most rounds that confirm reads at a time. Under load a read waits for a part of a round trip before its round begins.
 pub(crate) const ROUNDS_MAX: usize = 4;
@@ -35,9 +36,8 @@ pub(crate) struct Peer<T: Transport> {
     pub(crate) confirmations: Semaphore,
     /// The first index whose entry the log still keeps for this peer.
     kept_from: AtomicU64,
-    /// The time at which a part of a long append last crossed the link, in either direction.
-    progressed_at: Mutex<Option<Duration>>,
-    clock: Arc<Clock>,
+    /// The progress of a long append to or from this peer.
+    pub(crate) append_progress: AppendProgress,
 }
 
 impl<T: Transport> Peer<T> {
@@ -47,19 +47,6 @@ impl<T: Transport> Peer<T> {
         self.forward.close();
         self.writes.close();
         self.repair.close();
-    }
-
-    /// Records that a further part of a long append has reached the peer, or has arrived from it.
-    pub(crate) fn record_progress(&self) {
-        *self.progressed_at.lock() = Some(self.clock.now());
-    }
-
-    /// The time since a part of a long append last crossed the link. `Duration::MAX` if none has.
-    ///
-    /// While an append crosses a narrow link, no log index moves for seconds, and other messages are delayed. So whatever judges
-    /// a member by its indexes or by its silence must count this progress too.
-    pub(crate) fn time_since_progress(&self) -> Duration {
-        self.progressed_at.lock().map_or(Duration::MAX, |at| self.clock.now().saturating_sub(at))
     }
 
     /// Ends the peer's append stream if it still needs an entry up to `last`. False if that was requested before.
@@ -120,8 +107,7 @@ impl<T: Transport> Peers<T> {
             repair: calls(Channel::Forward),
             confirmations: Semaphore::new(ROUNDS_MAX),
             kept_from: AtomicU64::new(0),
-            progressed_at: Mutex::new(None),
-            clock: self.dialer.greeter.clock.clone(),
+            append_progress: AppendProgress::new(self.dialer.greeter.clock.clone()),
         }
     }
 

@@ -1,6 +1,7 @@
 //! The connections to the other members.
 
 mod addresses;
+mod append_progress;
 mod calls;
 mod connections;
 mod dialer;
@@ -14,6 +15,7 @@ mod runs;
 mod versions;
 
 pub(crate) use self::addresses::Addresses;
+pub(crate) use self::append_progress::AppendProgress;
 pub(crate) use self::calls::CallError;
 pub(crate) use self::connections::{Peer, Peers, ROUNDS_MAX};
 pub(crate) use self::greeting::Greeter;

@@ -86,6 +86,17 @@ impl<E: Environment> RaftMember<E> {
         last.is_some_and(|at| self.now().saturating_sub(at) < within)
     }
 
+    /// The time since a long append to or from `id` last made progress that is of use to clients. `Duration::MAX` if it has not.
+    ///
+    /// All later writes wait for that append. So once it has taken nearly as long as a request may take, the link counts as stalled
+    /// even if bytes still flow. That leaves an election timeout to hold a witness before the writes time out.
+    pub(crate) fn time_since_useful_progress(&self, id: MemberId) -> Duration {
+        let progress = &self.peers.get(id).append_progress;
+        let is_in_time =
+            progress.transfer_time() + self.election_timeout() < self.request_timeout();
+        if is_in_time { progress.time_since_part() } else { Duration::MAX }
+    }
+
     /// Drops the entries that all members have from the log's memory.
     pub(crate) fn evict_replicated(&self) {
         if let Some(last) = self.held_by_all() {

@@ -1,10 +1,11 @@
 //! Members with the default timeouts, far apart or on narrow links. Every connection takes three round trips, as with TLS.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use futures_util::future::{join, join_all};
+use futures_util::future::{join, join_all, select};
 use kvorum_consensus::{Channel, Freshness, Settings};
 use kvorum_policy::doctor::{Answer, Finding, Reply, Step, diagnose};
 use kvorum_proto::admin::Severity;
@@ -512,5 +513,63 @@ fn the_doctor_reports_no_stall_while_a_large_append_arrives() {
         sleep(seconds(1)).await;
         assert_only_slow().await;
         cluster.stop().await;
+    });
+}
+
+/// Runs `action` while the leader's append of a large put makes progress for a minute, and does not end: either the link is far too
+/// narrow, or the connections are reset again and again.
+async fn during_endless_append(
+    cluster: &Cluster,
+    has_resets: bool,
+    action: impl Future<Output = ()>,
+) {
+    cluster.network.narrow(if has_resets { NARROW } else { NARROW / 8 });
+    let leader = cluster.node(cluster.leader().await);
+    let value = noise(1, 1_000_000);
+    let resetting = async {
+        loop {
+            sleep(seconds(2)).await;
+            for id in cluster.ids().into_iter().filter(|id| has_resets && *id != leader.id) {
+                cluster.network.reset(leader.id, id);
+            }
+        }
+    };
+    let disturbing = join(leader.put("large", &value), resetting);
+    select(pin!(disturbing), pin!(action)).await;
+    cluster.network.narrow(1_000 * NARROW);
+}
+
+#[test]
+fn an_append_that_outlasts_its_clients_ends_in_a_hold_of_the_witness() {
+    simulate(|| async {
+        for has_resets in [false, true] {
+            let cluster = Cluster::announced(Plan { has_witness: true, ..plan(2) }).await;
+            sleep(seconds(5)).await;
+            let leader = cluster.node(cluster.leader().await);
+            let writing = async {
+                sleep(seconds(2)).await;
+                leader.put("small", "value").await.expect("a put behind the large one");
+            };
+            during_endless_append(&cluster, has_resets, writing).await;
+            cluster.stop().await;
+        }
+    });
+}
+
+#[test]
+fn an_append_that_outlasts_its_clients_is_a_critical_finding() {
+    simulate(|| async {
+        for has_resets in [false, true] {
+            let cluster = Cluster::announced(plan(3)).await;
+            sleep(seconds(5)).await;
+            let examining = async {
+                sleep(seconds(9)).await;
+                let findings = examine(&cluster).await;
+                let kinds: Vec<_> = findings.iter().map(|it| (it.severity, it.kind)).collect();
+                assert_eq!(kinds, [(Severity::Critical, "writes-stalled")]);
+            };
+            during_endless_append(&cluster, has_resets, examining).await;
+            cluster.stop().await;
+        }
     });
 }

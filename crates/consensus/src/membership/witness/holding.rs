@@ -110,7 +110,7 @@ impl<E: Environment> WitnessTasks<E> {
         let timeout = self.raft.election_timeout();
         let Pace { stall, round_time, .. } = self.pace(id, history);
         let is_steady = round_time.is_some_and(|time| time < policy::STALL_ELECTIONS * timeout);
-        let since_progress = self.raft.peers.get(id).time_since_progress();
+        let since_progress = self.raft.time_since_useful_progress(id);
         let silence = self.health.peer_health.downtimes.of(id, now).time.min(since_progress);
         Follower {
             is_dead: silence < policy::silence_max(timeout) && self.health.is_dead(id).await,

@@ -299,7 +299,7 @@ where
 
     fn answered(&mut self, id: u64, reply: peer::AppendReply) -> Option<Appended<R>> {
         if reply.outcome.is_none() && id == 0 {
-            self.link.peer.record_progress();
+            self.link.peer.append_progress.record_part();
         }
         // The id 0, or the reply to an append of an earlier stream, which nobody waits for any more.
         if self.pending.front().is_none_or(|pending| id < pending.id) {
@@ -308,6 +308,9 @@ where
         let Some(pending) = self.pending.pop_front().filter(|pending| pending.id == id) else {
             return Some(Err(self.fail(lost("the replies to appends are out of order"))));
         };
+        if pending.last != pending.prev {
+            self.link.peer.append_progress.record_completion();
+        }
         let result = append_result(reply, pending.prev, pending.last);
         if !matches!(result, Ok(Ok(_))) {
             // Raft begins a new stream, so the outstanding replies of this one are not needed.

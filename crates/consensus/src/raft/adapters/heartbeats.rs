@@ -74,7 +74,7 @@ impl Heartbeats {
             }
             Some((_, Ok(_))) => Err(lost("the peer answered a heartbeat with another message")),
             Some((_, Err(error))) => Err(call_error(&error)),
-            None if peer.time_since_progress() <= wait_max => Ok(Ok(prev)),
+            None if peer.append_progress.time_since_part() <= wait_max => Ok(Ok(prev)),
             None => Err(lost("the peer has not answered a heartbeat yet")),
         }
     }

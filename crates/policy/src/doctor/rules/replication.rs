@@ -37,7 +37,7 @@ pub(crate) fn check(facts: &Facts, findings: &mut Findings) {
 /// The steps that bring members back, none of which touches their data.
 ///
 /// A restart is advised only for a member that has had time to keep up with its leader. Right after an election, healthy members
-/// fail their checks too, and restarting them would cause the next election.
+/// fail their checks too, and restarting them would cause the next election. But no election explains a disk that does not sync.
 pub(super) fn recovery<'a>(
     facts: &Facts,
     members: impl IntoIterator<Item = &'a Member>,
@@ -64,8 +64,9 @@ pub(super) fn recovery<'a>(
             to_connect.push(target);
         }
     }
-    let (to_await, to_restart): (Vec<&Member>, Vec<&Member>) =
-        suspects.into_iter().partition(|member| member.has_new_leader());
+    let (to_await, to_restart): (Vec<&Member>, Vec<&Member>) = suspects
+        .into_iter()
+        .partition(|member| member.has_new_leader() && member.state != State::NotSyncing);
     let steps = [
         Step::Start(to_start),
         Step::FreeSpace(to_free),
@@ -165,7 +166,7 @@ fn stopped(facts: &Facts, member: &Member, findings: &mut Findings) {
 
 fn behind(facts: &Facts, member: &Member, findings: &mut Findings) {
     let evidence = format!("does not keep up{}", describe_lag(facts, member));
-    let remedy = "if it does not catch up, check its disk, its CPU and its log";
+    let remedy = "if it does not catch up, check its network, its disk, its CPU and its log";
     findings.add(Warning, "member-behind", Some(member), evidence, remedy);
 }
 

@@ -76,8 +76,12 @@ fn replication_that_has_stopped_is_critical_even_with_voters_to_spare() {
 
 #[test]
 fn a_restart_is_advised_only_once_a_member_has_had_time_to_follow_its_leader() {
-    let failed_checks =
-        [(0, Progress::NotCommitting), (1, Progress::NotApplying), (1, Progress::NoLeader)];
+    let failed_checks = [
+        (0, Progress::NotCommitting),
+        (1, Progress::NotApplying),
+        (1, Progress::NoLeader),
+        (1, Progress::NotSyncing),
+    ];
     for (member, progress) in failed_checks {
         let advises_restart = |has_new_leader| {
             let mut view = healthy(3);
@@ -88,7 +92,7 @@ fn a_restart_is_advised_only_once_a_member_has_had_time_to_follow_its_leader() {
             findings.iter().flat_map(|it| &it.remedy).any(|it| matches!(it, Step::Restart(_)))
         };
         assert!(advises_restart(false), "{progress:?}");
-        assert!(!advises_restart(true), "{progress:?}");
+        assert_eq!(advises_restart(true), progress == Progress::NotSyncing, "{progress:?}");
     }
 }
 
