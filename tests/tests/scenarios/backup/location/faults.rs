@@ -20,6 +20,14 @@ impl Folder {
         fs::rename(self.path(), self.path().with_extension("away")).unwrap();
         Blocked(self.path())
     }
+
+    /// Saves a write, and takes the folder away once the uploader has reported that. A full backup can be listed before its
+    /// folder is synced. If the folder went away at that moment, the upload would fail, and no chain of backups would begin.
+    pub(super) async fn save_and_block(&self, cluster: &Cluster) -> Blocked {
+        let revision = self.save(cluster).await;
+        wait_for_metric(cluster, "saved_revision", revision as f64).await;
+        self.block()
+    }
 }
 
 impl Drop for Blocked {
@@ -44,8 +52,7 @@ async fn churn(cluster: &Cluster) {
 async fn a_short_outage_leaves_the_chain_whole_and_a_long_one_shows_its_gap() {
     let folder = Folder::new();
     let cluster = folder.cluster(1, |_| {}).start().await;
-    folder.save(&cluster).await;
-    let blocked = folder.block();
+    let blocked = folder.save_and_block(&cluster).await;
     churn(&cluster).await;
     wait_for_metric(&cluster, "failures_total", 3.0).await;
     drop(blocked);
@@ -54,9 +61,11 @@ async fn a_short_outage_leaves_the_chain_whole_and_a_long_one_shows_its_gap() {
 
     let folder = Folder::new();
     let cluster = folder.cluster(1, |_| {}).start().await;
-    folder.save(&cluster).await;
-    let blocked = folder.block();
+    let blocked = folder.save_and_block(&cluster).await;
     churn(&cluster).await;
+    // Repeated failures show that no upload from before the outage is still running. Its success would count as progress,
+    // and the member would hold the compacted changes for ten more minutes.
+    wait_for_metric(&cluster, "failures_total", 3.0).await;
     cluster.advance(Duration::from_secs(3600)).await;
     wait_for_metric(&cluster, "age_seconds", 3600.0).await;
     wait_for_metric(&cluster, "gaps_total", 1.0).await;

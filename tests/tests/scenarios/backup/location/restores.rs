@@ -64,8 +64,8 @@ async fn a_second_within_an_upload_is_restored_with_a_lease_that_was_never_saved
     };
     set_clock(&cluster, 10);
     cluster.restart(0).await;
-    folder.save(&cluster).await;
-    let (endpoint, away) = (cluster.endpoint(0), folder.block());
+    let away = folder.save_and_block(&cluster).await;
+    let endpoint = cluster.endpoint(0);
     for (seconds, value) in [(20, "first"), (30, "second")] {
         set_clock(&cluster, seconds);
         endpoint.grant(7, 60).await.unwrap();
