@@ -87,6 +87,8 @@ pub(crate) struct Maintenance {
     pub(crate) transport: Arc<PeerTransport>,
     /// Finds revisions by time.
     pub(crate) timeline: Arc<Timeline>,
+    /// True if the embedding program has supplied the clock, as the test kit does.
+    pub(crate) has_host_clock: bool,
     /// The usage by folder over time.
     pub(crate) usage_log: Arc<UsageLog>,
     /// The state of the backup location.

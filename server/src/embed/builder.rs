@@ -67,6 +67,7 @@ impl Builder {
     /// age of views; elections and heartbeats follow the machine's timers.
     pub fn clock(mut self, elapsed: impl Fn() -> Duration + Send + Sync + 'static) -> Builder {
         self.spec.clock = Clock::new(elapsed);
+        self.spec.has_host_clock = true;
         self
     }
 

@@ -10,17 +10,22 @@ use kvorum_proto::entry::CommandKind;
 use kvorum_proto::wire::CompactionRequest;
 use prost::Message;
 use tokio::task::spawn_blocking;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
 use super::timeline::Timeline;
 use crate::config::AutoCompaction;
 
 /// Runs auto-compaction until the member stops, except while `is_suspended`.
+///
+/// With `has_host_clock`, the clock comes from the embedding program. A test writes keys and then moves that clock forward, and
+/// expects the keys to be old. So writes since the last poll are dated before such a jump. With the machine's clock they are
+/// dated after a jump, because they may have arrived after a suspended machine has resumed.
 pub(crate) async fn run(
     member: CoreMember,
     timeline: Arc<Timeline>,
     clock: Clock,
+    has_host_clock: bool,
     policy: AutoCompaction,
     is_suspended: fn(&CoreMember) -> bool,
 ) {
@@ -30,28 +35,37 @@ pub(crate) async fn run(
         AutoCompaction::Revisions(count) => Retention::Revisions(count),
     };
     let mut schedule = Schedule::new(retention, clock.now());
+    let mut polled_at = clock.now();
+    let mut polled_instant = Instant::now();
     let warnings = RepeatLimit::new(clock.clone());
     loop {
         sleep(schedule.poll_interval()).await;
         // The revision and its time are read together, before anything that may take long.
         let revision = member.reader().store().revision();
         let now = clock.now();
+        let now_without_jump = now.min(polled_at + polled_instant.elapsed());
+        let revision_time = if has_host_clock { now_without_jump } else { now };
+        polled_at = now;
+        polled_instant = Instant::now();
         if schedule.needs_timeline(now) {
             let timeline = timeline.clone();
             let expired = spawn_blocking(move || timeline.expired_revisions()).await;
             schedule.record_timeline(expired.ok().flatten(), now);
         }
         let may_compact = member.status().is_leader && !is_suspended(&member);
-        let Some(revision) = schedule.decide(Facts { revision, may_compact }, now) else {
+        let facts = Facts { revision, revision_time, may_compact };
+        let Some(revision) = schedule.decide(facts, now) else {
             continue;
         };
-        let compacted = match compact(&member, revision).await {
+        match compact(&member, revision).await {
             Ok(()) => {
                 info!(revision, "auto-compaction done");
-                Some(revision)
+                schedule.record_compaction(revision);
             }
             // Somebody else has compacted to this revision or further.
-            Err(ProposeError::Command(CommandError::Compacted)) => Some(revision),
+            Err(ProposeError::Command(CommandError::Compacted)) => {
+                schedule.record_compaction(revision)
+            }
             Err(ProposeError::Stopped) => return,
             Err(error) => {
                 if let Some(suppressed) = warnings.pass(&error.to_string()) {
@@ -63,10 +77,8 @@ pub(crate) async fn run(
                         "auto-compaction failed, retrying at the next interval"
                     );
                 }
-                None
             }
-        };
-        schedule.finish(compacted, clock.now());
+        }
     }
 }
 

@@ -8,6 +8,9 @@
 //! | samples in memory | the monotonic one | this run; also revisions without a time, and members without a catalog |
 //!
 //! Both wait on a monotonic clock, so no jump of a wall clock deletes history early.
+//!
+//! A sample gets the newest revision that is known to have existed when the sample was due. That matters for samples that are
+//! taken late, for example after the machine was suspended: the member may have applied new writes since it resumed.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -40,6 +43,8 @@ pub enum Retention {
 pub struct Facts {
     /// The newest revision.
     pub revision: i64,
+    /// A time at which the member already had that revision, usually the time at which the revision was read.
+    pub revision_time: Duration,
     /// True on the leader, except during a live migration: then the upstream etcd decides about history.
     pub may_compact: bool,
 }
@@ -110,11 +115,9 @@ impl Schedule {
         });
     }
 
-    /// The revision to compact now, if any. The caller reports the result to [`Schedule::finish`].
+    /// The revision to compact now, if any. The caller reports a success to [`Schedule::record_compaction`].
     pub fn decide(&mut self, facts: Facts, now: Duration) -> Option<i64> {
-        // If the clock has jumped, the member has stood still, and its revision has been current for all that time.
-        self.last_revision = facts.revision;
-        let by_samples = self.take_samples(now).filter(|_| self.is_due(self.sampled_at));
+        let by_samples = self.take_samples(facts, now).filter(|_| self.is_due(self.sampled_at));
         // The first compaction after a start waits for no interval, or a member that restarts often would never compact.
         let is_due = self.compact_revision == 0 || self.is_due(now);
         let by_timeline = self.expired_by_timeline.filter(|_| is_due);
@@ -126,24 +129,19 @@ impl Schedule {
         Some(revision)
     }
 
-    /// Ends an attempt, with the revision that is now compacted. A failed one (`None`) is repeated at the next sample.
-    pub fn finish(&mut self, compacted: Option<i64>, now: Duration) {
-        if let Some(revision) = compacted {
-            self.compact_revision = revision;
-            self.compacted_at = self.sampled_at;
-        }
-        // Writes go on during a slow attempt. The next decision must not take that time for a jump, and date them back.
-        if matches!(self.retention, Retention::Age(_)) {
-            self.take_samples(now);
-        }
+    /// Records a compaction that has succeeded. A failed compaction is repeated at the next sample.
+    pub fn record_compaction(&mut self, revision: i64) {
+        self.compact_revision = revision;
+        self.compacted_at = self.sampled_at;
     }
 
     /// Takes the samples that are due. Returns the newest expired revision, if a sample was taken.
-    fn take_samples(&mut self, now: Duration) -> Option<i64> {
+    fn take_samples(&mut self, facts: Facts, now: Duration) -> Option<i64> {
+        let previous_revision = std::mem::replace(&mut self.last_revision, facts.revision);
         let interval = self.sample_interval();
-        let (age, retained_count) = match self.retention {
-            Retention::Age(age) => (age, 0),
-            Retention::Revisions(count) => (Duration::ZERO, count),
+        let age = match self.retention {
+            Retention::Age(age) => age,
+            Retention::Revisions(_) => Duration::ZERO,
         };
         // Samples from before this time would be dropped again.
         let horizon = now.saturating_sub(age.saturating_add(2 * interval));
@@ -151,12 +149,17 @@ impl Schedule {
         let mut expired = None;
         while now.saturating_sub(self.sampled_at) >= interval {
             self.sampled_at += interval;
-            self.samples.push_back(self.last_revision);
+            let had_revision = facts.revision_time <= self.sampled_at;
+            self.samples.push_back(if had_revision { facts.revision } else { previous_revision });
             if self.samples.len() as u128 > age.as_nanos().div_ceil(interval.as_nanos()) {
                 expired = self.samples.pop_front();
             }
         }
-        expired.map(|revision| revision.saturating_sub(retained_count))
+        match self.retention {
+            Retention::Age(_) => expired,
+            // Here the samples only say that a compaction is due.
+            Retention::Revisions(count) => expired.map(|_| facts.revision.saturating_sub(count)),
+        }
     }
 
     fn is_due(&self, now: Duration) -> bool {
@@ -184,15 +187,21 @@ mod tests {
         Schedule::new(Retention::Revisions(10), Duration::ZERO)
     }
 
+    /// A leader that has had this revision since its start.
     fn leader(revision: i64) -> Facts {
-        Facts { revision, may_compact: true }
+        Facts { revision, revision_time: Duration::ZERO, may_compact: true }
+    }
+
+    /// The decision of a leader that has read this revision just now.
+    fn read_and_decide(schedule: &mut Schedule, revision: i64, now: Duration) -> Option<i64> {
+        schedule.decide(Facts { revision_time: now, ..leader(revision) }, now)
     }
 
     /// Runs with one new revision a minute. Returns the minute and the revision of every compaction.
     fn compactions(mut schedule: Schedule, minutes: u32) -> Vec<(u32, i64)> {
         let compact = |minute| {
-            let revision = schedule.decide(leader(i64::from(minute) + 1), minute * MINUTE)?;
-            schedule.finish(Some(revision), minute * MINUTE);
+            let revision = read_and_decide(&mut schedule, i64::from(minute) + 1, minute * MINUTE)?;
+            schedule.record_compaction(revision);
             Some((minute, revision))
         };
         (1..=minutes).filter_map(compact).collect()
@@ -216,17 +225,18 @@ mod tests {
         assert_eq!(schedule.decide(leader(5), MINUTE), None);
         assert_eq!(schedule.decide(leader(5), 67 * MINUTE), Some(5));
         assert_eq!(schedule.decide(leader(9), 68 * MINUTE), None, "no sample is due");
-        schedule.finish(Some(5), 68 * MINUTE);
+        schedule.record_compaction(5);
         assert_eq!(schedule.decide(leader(9), 1_000_000 * MINUTE), Some(9));
         assert_eq!(ten_revisions().decide(leader(30), 1_000_000 * MINUTE), Some(20));
     }
 
     #[test]
-    fn a_slow_attempt_makes_no_history_old() {
+    fn samples_that_are_taken_late_make_no_new_revision_old() {
         let mut schedule = by_age(10);
-        assert_eq!(schedule.decide(leader(5), 11 * MINUTE), Some(5));
-        schedule.finish(None, 30 * MINUTE);
-        assert_eq!(schedule.decide(leader(9), 31 * MINUTE), Some(5));
+        assert_eq!(read_and_decide(&mut schedule, 5, MINUTE), None);
+        assert_eq!(read_and_decide(&mut schedule, 9, 31 * MINUTE), Some(5));
+        assert_eq!(read_and_decide(&mut schedule, 9, 40 * MINUTE), Some(5));
+        assert_eq!(read_and_decide(&mut schedule, 9, 41 * MINUTE), Some(9));
     }
 
     #[test]
@@ -237,9 +247,9 @@ mod tests {
         assert!(schedule.needs_timeline(Duration::ZERO));
         schedule.record_timeline(timeline(7, 20), Duration::ZERO);
         assert!(!schedule.needs_timeline(MINUTE * 59 / 60) && schedule.needs_timeline(MINUTE));
-        assert_eq!(schedule.decide(Facts { revision: 20, may_compact: false }, MINUTE), None);
+        assert_eq!(schedule.decide(Facts { may_compact: false, ..leader(20) }, MINUTE), None);
         assert_eq!(schedule.decide(leader(20), MINUTE), Some(7));
-        schedule.finish(Some(7), MINUTE);
+        schedule.record_compaction(7);
         schedule.record_timeline(timeline(20, 9), MINUTE);
         assert_eq!(schedule.decide(leader(20), 29 * MINUTE), None);
         assert_eq!(schedule.decide(leader(20), 30 * MINUTE), Some(9));
@@ -249,9 +259,8 @@ mod tests {
     fn a_failed_compaction_is_retried_at_the_next_interval() {
         let mut schedule = ten_revisions();
         assert_eq!(schedule.decide(leader(30), 5 * MINUTE), Some(20));
-        schedule.finish(None, 5 * MINUTE);
         assert_eq!(schedule.decide(leader(30), 10 * MINUTE), Some(20));
-        schedule.finish(Some(20), 10 * MINUTE);
+        schedule.record_compaction(20);
         assert_eq!(schedule.decide(leader(30), 15 * MINUTE), None, "nothing was written since");
     }
 

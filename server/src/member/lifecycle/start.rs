@@ -223,7 +223,14 @@ impl Running {
         {
             self.tasks.spawn(near_quota::run(member(), clock.clone(), quota_bytes, is_suspended));
         }
-        self.tasks.spawn(auto_compaction::run(member(), timeline, clock, policy, is_suspended));
+        self.tasks.spawn(auto_compaction::run(
+            member(),
+            timeline,
+            clock,
+            maintenance.has_host_clock,
+            policy,
+            is_suspended,
+        ));
         self.tasks.spawn(space::watch(member(), space, config.storage.auto_disarm));
         self.tasks.spawn(scrubber.run());
         self.tasks.spawn(eraser.run(config.maintenance.erase_interval));

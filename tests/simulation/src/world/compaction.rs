@@ -99,11 +99,13 @@ impl Compactor {
             }
             let facts = periodic::Facts {
                 revision: self.revision(),
+                revision_time: now(),
                 may_compact: self.member.status().is_leader,
             };
-            if let Some(revision) = schedule.decide(facts, now()) {
-                let is_compacted = self.compact(revision, retention, sign).await;
-                schedule.finish(is_compacted.then_some(revision), now());
+            if let Some(revision) = schedule.decide(facts, now())
+                && self.compact(revision, retention, sign).await
+            {
+                schedule.record_compaction(revision);
             }
             self.world.sleep(schedule.poll_interval()).await;
         }
@@ -172,12 +174,15 @@ impl Compactor {
             Retention::Revisions(count) => return self.revision() - count,
             Retention::Age(age) => nanos(age) * 1000 / self.world.clock_rates().1,
         };
-        // A jump of the monotonic clock counts as time that has passed.
-        let since = self.world.now().saturating_sub(2 * age);
-        let jumps = self.world.state().leaps.clone();
-        let skipped: u64 = jumps.iter().filter(|it| it.at >= since).map(|it| it.by).sum();
-        let age = age.checked_sub(skipped + nanos(AGE_ERROR_MAX));
-        age.map_or(self.revision(), |age| self.revision_before(age))
+        let mut old_until = (self.world.now() + nanos(AGE_ERROR_MAX)).saturating_sub(age);
+        // A jump of a monotonic clock adds to the age of what was written before the jump, and of nothing else.
+        for jump in self.world.state().leaps.iter().rev() {
+            old_until = old_until.max(jump.at.min(old_until + jump.by));
+        }
+        // The world records at intervals, so only its next record has all that was written until then.
+        let recorded =
+            self.revisions.lock().range(old_until + 1..).next().map(|(_, revision)| *revision);
+        recorded.unwrap_or_else(|| self.revision())
     }
 
     /// The newest revision of the cluster so many nanoseconds ago.
