@@ -96,6 +96,7 @@ pub(super) fn lag(world: &World, id: MachineId, draws: &mut Draws) {
     world.set_slow(id, by);
     later(world, time, move |world| world.set_slow(id, Duration::ZERO));
     let pauses: Vec<Duration> = (0..breaks).map(|_| draws.millis(50, 1_500)).collect();
+    world.expect_resets(id, pauses.iter().sum());
     let then = world.clone();
     let breaking = async move {
         for pause in pauses {

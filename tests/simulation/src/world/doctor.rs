@@ -131,8 +131,8 @@ impl World {
     fn faulty_members(&self) -> BTreeSet<u64> {
         let state = self.state();
         let is_sound = |node: &Node| {
-            let is_linked =
-                state.own_nodes().all(|other| state.links.is_flawless(node.id, other.id));
+            let is_linked = node.resets_until <= self.now()
+                && state.own_nodes().all(|other| state.links.is_flawless(node.id, other.id));
             let has_space = |it: &SimMember| !it.full_disks().contains(&it.status().id);
             let is_current =
                 node.member.as_ref().is_some_and(has_space) && node.current_id().is_some();

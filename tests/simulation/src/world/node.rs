@@ -74,6 +74,8 @@ pub(super) struct Node {
     pub is_switched_off: bool,
     /// The machine can open no connection.
     pub is_unplugged: bool,
+    /// The world's time until which a fault breaks the machine's connections again and again.
+    pub resets_until: u64,
     pub is_halted: bool,
     /// The group of the current or last run.
     pub group: GroupId,
@@ -131,6 +133,7 @@ impl Node {
             is_wiped: false,
             is_switched_off: false,
             is_unplugged: false,
+            resets_until: 0,
             is_halted: false,
             group: scheduler::new_group(),
             disk: FaultyDisk::new(),
@@ -343,6 +346,14 @@ impl World {
     pub fn set_slow(&self, id: MachineId, time: Duration) {
         if let Some(node) = self.state().nodes.get(&id) {
             node.slow.store(super::nanos(time), Ordering::Relaxed);
+        }
+    }
+
+    /// Records that a machine's connections will break again and again for this time, so that the doctor may blame it.
+    pub fn expect_resets(&self, id: MachineId, time: Duration) {
+        let until = self.now() + super::nanos(time);
+        if let Some(node) = self.state().nodes.get_mut(&id) {
+            node.resets_until = node.resets_until.max(until);
         }
     }
 
