@@ -280,7 +280,7 @@ impl<E: Environment> Member<E> {
             purged_index: status.purged_index.unwrap_or(0),
             wait: (!raft.is_admitted()).then(wait),
             split_from: split_from.map(|id| id.0).collect(),
-            is_disk_full: health.is_disk_full(),
+            is_disk_full: health.is_disk_full() || health.budget.has_refused(),
             cannot_store_snapshot: snapshots.incoming.try_lock().is_ok_and(|it| it.keeps_failing()),
             // From a leader this means all puts. With a full log it still appends those of followers for a while.
             refuses_puts: writer.refuses_puts() || (raft.log.is_full() && !status.is_leader),

@@ -229,15 +229,18 @@ impl Budget {
 
     /// Notes that entries or a snapshot were refused for lack of space, or that some were taken.
     pub(crate) fn set_refused(&self, is_refused: bool) {
-        let is_refused = is_refused && self.reserve_bytes > 0;
         self.state.lock().refused_at = is_refused.then(|| self.clock.now());
     }
 
-    /// True if this member does not follow its leader, for lack of space.
-    pub(crate) fn is_stuck(&self) -> bool {
+    /// True if this member has recently refused entries or a snapshot for lack of space, and has taken none since.
+    pub(crate) fn has_refused(&self) -> bool {
         let refused_at = self.state.lock().refused_at;
-        self.awaits_snapshot()
-            || refused_at.is_some_and(|at| self.clock.now() < at + self.refusal_time)
+        refused_at.is_some_and(|at| self.clock.now() < at + self.refusal_time)
+    }
+
+    /// True if this member does not follow its leader for lack of space, and acts on that. Without a reserve it only waits.
+    pub(crate) fn is_stuck(&self) -> bool {
+        self.awaits_snapshot() || (self.reserve_bytes > 0 && self.has_refused())
     }
 
     /// True while this member must apply nothing, because its state is deleted for a snapshot.

@@ -74,10 +74,14 @@ fn a_follower_without_room_for_a_snapshot_lives_and_catches_up_when_there_is_som
         assert!(sent.lock().iter().all(is_header), "not a byte is sent");
         let node = cluster.node(behind);
         assert_eq!(node.member.status().leader, Some(leader));
+        let reports_full_disk =
+            async || node.member.checked_report().await.raft.expect("a state").is_disk_full;
+        assert!(reports_full_disk().await, "the doctor would blame the network");
 
         node.disk.set_capacity(None);
         eventually("the snapshot", || node.get_here("large5").is_some()).await;
         node.put("after", "value").await.expect("it takes part again");
+        assert!(!reports_full_disk().await);
         cluster.stop().await;
     });
 }
