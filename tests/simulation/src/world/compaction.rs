@@ -28,8 +28,8 @@ const NEAR_QUOTA_RETENTION: Retention = Retention::Age(Duration::from_secs(10));
 /// The interval at which the world records the newest revision.
 const RECORD_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The error of an age: the world and the policies both sample.
-const AGE_ERROR_MAX: Duration = Duration::from_millis(300);
+/// The error that an age may have, in addition to one [`RECORD_INTERVAL`].
+const AGE_ERROR_MAX: Duration = Duration::from_millis(280);
 
 /// Compactions by number are minutes apart, and a seed lasts seconds. So their clock runs this much faster.
 const REVISIONS_SPEEDUP: u32 = 100;
