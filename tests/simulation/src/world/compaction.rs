@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use kvorum_consensus::Clock;
+use kvorum_judges::history::ClockJump;
 use kvorum_mvcc::Read;
 use kvorum_policy::compaction::near_quota::{self, Action, Gain, NearQuota, Step};
 use kvorum_policy::compaction::periodic::{self, Retention, Schedule, Timeline};
@@ -174,12 +175,9 @@ impl Compactor {
             Retention::Revisions(count) => return self.revision() - count,
             Retention::Age(age) => nanos(age) * 1000 / self.world.clock_rates().1,
         };
-        let mut old_until = (self.world.now() + nanos(AGE_ERROR_MAX)).saturating_sub(age);
-        // A jump of a monotonic clock adds to the age of what was written before the jump, and of nothing else.
-        for jump in self.world.state().leaps.iter().rev() {
-            old_until = old_until.max(jump.at.min(old_until + jump.by));
-        }
-        // The world records at intervals, so only its next record has all that was written until then.
+        let now = self.world.now() + nanos(AGE_ERROR_MAX);
+        let old_until = newest_time_with_age(age, now, &self.world.state().leaps);
+        // The world records at intervals, so a record from before `old_until` may miss old writes. The next record has them all.
         let recorded =
             self.revisions.lock().range(old_until + 1..).next().map(|(_, revision)| *revision);
         recorded.unwrap_or_else(|| self.revision())
@@ -193,5 +191,40 @@ impl Compactor {
 
     fn revision(&self) -> i64 {
         self.member.reader().store().revision()
+    }
+}
+
+/// The newest time of the world at which a write can have been made that now has this age, or 0 if the run is too young.
+///
+/// A jump of a monotonic clock adds to the age of what was written before the jump, and of nothing else.
+fn newest_time_with_age(age: u64, now: u64, jumps: &[ClockJump]) -> u64 {
+    let mut time = now;
+    let mut missing_age = age;
+    for jump in jumps.iter().rev() {
+        let since_jump = time - jump.at;
+        if since_jump >= missing_age {
+            break;
+        }
+        time = jump.at;
+        missing_age = (missing_age - since_jump).saturating_sub(jump.by);
+    }
+    time.saturating_sub(missing_age)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_jump_ages_only_the_writes_before_it() {
+        let jumps = [ClockJump { at: 90, by: 20 }];
+        assert_eq!(newest_time_with_age(5, 100, &jumps), 95);
+        assert_eq!(newest_time_with_age(25, 100, &jumps), 90);
+        assert_eq!(newest_time_with_age(60, 100, &jumps), 60);
+    }
+
+    #[test]
+    fn a_jump_in_a_young_run_does_not_make_writes_older_than_the_run_and_the_jump() {
+        assert_eq!(newest_time_with_age(60, 20, &[ClockJump { at: 19, by: 20 }]), 0);
     }
 }
