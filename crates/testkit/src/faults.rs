@@ -130,7 +130,8 @@ impl Cluster {
     /// ended, with their keys. Requests that are under way may time out.
     ///
     /// Automatic compaction follows the same clocks. It looks at them four times a second, and history counts as old
-    /// after a little more than its period: a tenth more.
+    /// after a little more than its period: a tenth more. Writes that follow this call within a quarter of a second
+    /// may count as old too.
     pub async fn advance(&self, time: Duration) {
         for member in 0..self.len() {
             self.assert_in_process(member);

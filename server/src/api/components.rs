@@ -88,7 +88,7 @@ pub(crate) struct Maintenance {
     /// Finds revisions by time.
     pub(crate) timeline: Arc<Timeline>,
     /// True if the embedding program has supplied the clock, as the test kit does.
-    pub(crate) has_host_clock: bool,
+    pub(crate) has_custom_clock: bool,
     /// The usage by folder over time.
     pub(crate) usage_log: Arc<UsageLog>,
     /// The state of the backup location.

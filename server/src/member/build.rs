@@ -123,7 +123,7 @@ fn maintenance(
         eraser: Eraser::new(member, catalog.clone(), usage_log.clone(), clock(), wall_clock()),
         usage_log,
         timeline: Timeline::of(member, catalog, clock(), wall_clock(), &spec.config),
-        has_host_clock: spec.has_host_clock,
+        has_custom_clock: spec.has_custom_clock,
         compaction_hashes: CompactionHashes::of(member),
         transport,
         backups: Arc::default(),

@@ -38,7 +38,7 @@ pub(crate) struct MemberSpec {
     pub(crate) connections_max: usize,
     pub(crate) clock: Clock,
     /// True if the embedding program has supplied the clock, as the test kit does.
-    pub(crate) has_host_clock: bool,
+    pub(crate) has_custom_clock: bool,
     pub(crate) wall_clock: WallClock,
     pub(crate) backup_rate: MinRate,
     /// `None`: the member leaves the allocator alone.
@@ -69,7 +69,7 @@ impl MemberSpec {
             thread_name_prefix: "kvorum-".to_owned(),
             connections_max: usize::MAX,
             clock: clock::machine(),
-            has_host_clock: false,
+            has_custom_clock: false,
             wall_clock: clock::wall(SystemTime::now),
             backup_rate: MinRate::default(),
             heap: None,

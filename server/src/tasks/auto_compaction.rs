@@ -18,14 +18,15 @@ use crate::config::AutoCompaction;
 
 /// Runs auto-compaction until the member stops, except while `is_suspended`.
 ///
-/// With `has_host_clock`, the clock comes from the embedding program. A test writes keys and then moves that clock forward, and
-/// expects the keys to be old. So writes since the last poll are dated before such a jump. With the machine's clock they are
-/// dated after a jump, because they may have arrived after a suspended machine has resumed.
+/// If the clock has jumped since the last poll, the writes since that poll may be from before or after the jump:
+///
+/// - With the machine's clock they count as new, because they may have arrived after a suspended machine has resumed.
+/// - With `has_custom_clock` they count as old, because a test writes keys, moves its clock forward, and expects a compaction.
 pub(crate) async fn run(
     member: CoreMember,
     timeline: Arc<Timeline>,
     clock: Clock,
-    has_host_clock: bool,
+    has_custom_clock: bool,
     policy: AutoCompaction,
     is_suspended: fn(&CoreMember) -> bool,
 ) {
@@ -44,7 +45,7 @@ pub(crate) async fn run(
         let revision = member.reader().store().revision();
         let now = clock.now();
         let now_without_jump = now.min(polled_at + polled_instant.elapsed());
-        let revision_time = if has_host_clock { now_without_jump } else { now };
+        let revision_time = if has_custom_clock { now_without_jump } else { now };
         polled_at = now;
         polled_instant = Instant::now();
         if schedule.needs_timeline(now) {

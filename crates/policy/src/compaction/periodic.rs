@@ -157,7 +157,7 @@ impl Schedule {
         }
         match self.retention {
             Retention::Age(_) => expired,
-            // Here the samples only say that a compaction is due.
+            // With a count of revisions, the samples only set the schedule.
             Retention::Revisions(count) => expired.map(|_| facts.revision.saturating_sub(count)),
         }
     }

@@ -227,7 +227,7 @@ impl Running {
             member(),
             timeline,
             clock,
-            maintenance.has_host_clock,
+            maintenance.has_custom_clock,
             policy,
             is_suspended,
         ));
