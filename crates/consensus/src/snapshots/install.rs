@@ -73,7 +73,7 @@ impl<E: Environment> Snapshots<E> {
         let received =
             incoming.receive::<E::Runtime>(tx, rx, &header, left_bytes, &self.transfers).await;
         if received.as_ref().is_err_and(|error| is_out_of_space(error.kind())) {
-            // Marks this member as stuck, so that `replace_when_stuck` can make space for the snapshot.
+            // The doctor reports the refusal, and `replace_when_stuck` can make space for the snapshot.
             self.budget.set_refused(true);
         }
         let checkpoint = received?;

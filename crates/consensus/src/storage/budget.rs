@@ -238,7 +238,7 @@ impl Budget {
         refused_at.is_some_and(|at| self.clock.now() < at + self.refusal_time)
     }
 
-    /// True if this member does not follow its leader for lack of space, and acts on that. Without a reserve it only waits.
+    /// True if a lack of space keeps this member from following its leader. A refusal counts only if the member has a reserve.
     pub(crate) fn is_stuck(&self) -> bool {
         self.awaits_snapshot() || (self.reserve_bytes > 0 && self.has_refused())
     }
