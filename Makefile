@@ -172,7 +172,7 @@ console: ## Clicks through the console in a real browser (fetches Debian's Chrom
 
 .PHONY: proof robustness kill-test power-test members wipes snapshot-kills outside planted watch-faults watch-zero readers fuzz
 
-proof: ## Runs seeds, scripts, kills, losses of power, wipes, robustness, upgrades and semver on one build, with a line for each.
+proof: ## Runs seeds, scripts, kills, losses of power, wipes, robustness, upgrades and semver on one commit, with a line for each.
 	tests/proof
 
 robustness: N =
@@ -197,7 +197,7 @@ wipes: N = 200
 wipes: ## Wipes members with autopilot and 100 MB under load N times, and runs about 1,000 seeds with autopilot (N=200).
 	$(CARGO) build --release
 	KVORUM_TEST_WIPES=$(N) KVORUM_TEST_WIPE_MB=100 $(CARGO) test --release -p kvorum-tests --test scenarios -- cluster::wipes --nocapture
-	$(CARGO) run --release -p kvorum-simulation --bin kvorum-sim -- --only-autopilot --seeds 4000
+	$(CARGO) run --profile simulation -p kvorum-simulation --bin kvorum-sim -- --only-autopilot --seeds 4000
 
 snapshot-kills: N = 50
 snapshot-kills: ## Kills followers while they install snapshots, and their senders, N times each (N=50).
