@@ -24,10 +24,7 @@ pub async fn run(mut client: Client) {
                 client.ask(Input::Put(PutRequest { prev_kv, ..put(&key, &value) })).await;
             }
             35..55 => drop(client.ask(Input::Range(get(&key))).await),
-            55..65 => {
-                let request = RangeRequest { serializable: true, ..get(&key) };
-                client.ask(Input::Range(request)).await;
-            }
+            55..65 => read_serializably(&mut client, &key).await,
             65..75 => look_around(&mut client).await,
             75..82 => drop(client.ask(Input::DeleteRange(delete(&key))).await),
             82..99 => swap(&mut client, &key).await,
@@ -40,6 +37,13 @@ pub async fn run(mut client: Client) {
         }
         client.rest(REST).await;
     }
+}
+
+/// Reads a key from one member's own state, unless such reads are paused.
+async fn read_serializably(client: &mut Client, key: &str) {
+    let shared = client.shared.clone();
+    let Ok(_permit) = shared.serializable_reads.try_read() else { return };
+    client.ask(Input::Range(RangeRequest { serializable: true, ..get(key) })).await;
 }
 
 /// Reads all keys, at the current or an earlier revision.

@@ -63,7 +63,14 @@ async fn clients_get_right_answers_while_members_are_replaced() {
             }
             versions.replace(&cluster, member, version);
             load.starts(member);
-            cluster.restart(member).await;
+            if version == Version::Old && versions.old_may_read_before_catch_up() {
+                let _paused = load.pause_serializable_reads().await;
+                cluster.restart(member).await;
+                let endpoint = cluster.endpoint(member);
+                eventually("the member to catch up", async || endpoint.get("x").await).await;
+            } else {
+                cluster.restart(member).await;
+            }
             load.wait_for(ANSWERS_BETWEEN).await;
             make_leader(&cluster, member).await;
             load.wait_for(ANSWERS_BETWEEN).await;

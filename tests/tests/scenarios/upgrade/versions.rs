@@ -46,6 +46,12 @@ impl Versions {
         self.old_version >= numbers("0.3.0")
     }
 
+    /// True if the release may answer serializable reads after a restart before it has caught up. 0.1.0 does so, and 0.2.0 cannot
+    /// be told from it.
+    pub fn old_may_read_before_catch_up(&self) -> bool {
+        self.old_version == numbers("0.1.0")
+    }
+
     /// True if the release has `--witness-url`.
     pub fn old_has_witness(&self) -> bool {
         self.old_version >= numbers("0.4.0")
