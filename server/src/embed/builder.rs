@@ -66,7 +66,7 @@ impl Builder {
     /// This clock measures how long requests have waited, lease deadlines, the age of the last quorum contact and the
     /// age of views; elections and heartbeats follow the machine's timers.
     ///
-    /// Auto-compaction follows this clock too, and reads it four times a second. If the clock jumps forward, writes that
+    /// Auto-compaction follows this clock too, and reads it at least four times a second. If the clock jumps forward, writes that
     /// arrive before the next reading count as made before the jump, so their history may be compacted at once.
     pub fn clock(mut self, elapsed: impl Fn() -> Duration + Send + Sync + 'static) -> Builder {
         self.spec.clock = Clock::new(elapsed);
