@@ -204,7 +204,7 @@ fn strip(response: &mut TxnResponse) {
 pub struct Op {
     /// The client's number.
     pub client: u64,
-    /// The id of the member that was asked; 0 if unknown.
+    /// The member that was asked: its id, or any other number that tells it from the other members.
     pub member: u64,
     /// The time of the call.
     pub call: Moment,

@@ -29,8 +29,7 @@ type Answer<'a> = (Moment, i64, &'a Op);
 /// Judges the responses of each member. Reports only the first fault of each member.
 pub fn check(history: &History) -> Vec<Fault<Rule>> {
     let mut members: BTreeMap<u64, Vec<Answer<'_>>> = BTreeMap::new();
-    // Member 0 stands for an unknown member.
-    for op in history.ops.iter().filter(|op| op.member != 0) {
+    for op in &history.ops {
         if let (Some(end), Some(revision)) = (op.end, op.output.revision()) {
             members.entry(op.member).or_default().push((end, revision, op));
         }

@@ -32,9 +32,13 @@ fn concurrent_requests_may_be_answered_in_any_order() {
 fn another_member_may_be_older() {
     let old = at(2, local_get((3, 4), "a", None, 2));
     assert_eq!(rules([put((1, 2), "a", "1", 3), old]), []);
-    let unknown = |op| at(0, op);
-    let both = [unknown(put((1, 2), "a", "1", 3)), unknown(local_get((3, 4), "a", None, 2))];
-    assert_eq!(rules(both), []);
+}
+
+/// Regression: the tests of real processes number their members from 0.
+#[test]
+fn member_0_is_judged_like_any_other() {
+    let ops = [put((1, 2), "a", "1", 3), local_get((3, 4), "a", None, 2)];
+    assert_eq!(rules(ops.map(|op| at(0, op))), [Rule::NeverBack]);
 }
 
 #[test]
