@@ -109,6 +109,7 @@ async fn a_level_that_the_release_supports_is_raised_while_its_members_run() {
     raise(&server, level).await.expect("all members support the level");
     assert_eq!(server.cluster_version(), level);
     server.stop().await.expect("the member ends well");
+    versions.replace(&cluster, 2, Version::Old);
     cluster.restart(2).await;
     cluster.endpoint(2).put("after", "1").await.expect("the release serves at that level");
     cluster.assert_members_agree().await;

@@ -23,7 +23,7 @@ pub struct Versions {
     old: PathBuf,
     new: PathBuf,
     members: PathBuf,
-    /// The version that the old executable reports. 0.2.0 calls itself 0.1.0.
+    /// The version of the old executable.
     old_version: Vec<u32>,
 }
 
@@ -46,8 +46,7 @@ impl Versions {
         self.old_version >= numbers("0.3.0")
     }
 
-    /// True if the release may answer serializable reads after a restart before it has caught up. 0.1.0 does so, and 0.2.0 cannot
-    /// be told from it.
+    /// True if the release may answer serializable reads after a restart before it has caught up. 0.2.0 corrected that.
     pub fn old_may_read_before_catch_up(&self) -> bool {
         self.old_version == numbers("0.1.0")
     }
