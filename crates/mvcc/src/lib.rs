@@ -110,7 +110,7 @@ pub use sealed::{SealStatus, Sealed, Sealing};
 pub use segment::{KeptFiles, Listing, Revisions, SegmentDirectory};
 pub use store::{Opened, Store};
 pub use store_reader::{Sizes, StoreReader};
-pub use stream::{Export, HistoryPacker, Splice, changes_in, check_block};
+pub use stream::{Export, HistoryPacker, OutlineCache, Splice, changes_in, check_block};
 pub use timeline::TimeMark;
 pub use txn::{Committed, WriteTxn, Written};
 pub use txn_point::TxnPoint;

@@ -302,6 +302,14 @@ impl Checkpointer {
         }
     }
 
+    /// Measures one more segment for future snapshots. Returns the pause before the next one; None if none is left.
+    pub(crate) fn prepare_snapshot(&self, clock: &Clock) -> Option<Duration> {
+        let begun = clock.now();
+        let has_measured =
+            !self.stop.are_workers_stopped() && self.schedule.checkpoints.prepare_snapshot();
+        has_measured.then(|| pause_after(clock.now().saturating_sub(begun)))
+    }
+
     /// Completes the last checkpoint of a member that stops.
     fn write_last(&mut self) -> Step {
         let is_done = self.schedule.is_closed() && self.schedule.is_idle();

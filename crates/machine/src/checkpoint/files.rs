@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kvorum_disk::{Disk, DiskFile, KnownFiles, RemovedFiles};
 use kvorum_lease::Table;
-use kvorum_mvcc::{Config, KeptFiles, Sealed, SegmentDirectory};
+use kvorum_mvcc::{Config, KeptFiles, OutlineCache, Sealed, SegmentDirectory};
 use parking_lot::Mutex;
 
 use super::directory::old_checkpoint_files;
@@ -37,6 +37,9 @@ pub(super) struct Shared {
     pub(super) dir: PathBuf,
     pub(super) segments: SegmentDirectory,
     pub(super) kept: Mutex<KeptCheckpoints>,
+    pub(super) outlines: OutlineCache,
+    /// The last checkpoint whose segments were all in `outlines`.
+    pub(super) outlined: Mutex<Option<ManifestName>>,
     /// The manifests whose header is damaged, and the damage until somebody takes it.
     unreadable: Mutex<Vec<(PathBuf, Option<CheckpointError>)>>,
     /// The segments of manifests that could not be deleted. They stay until the next start.
@@ -63,6 +66,8 @@ impl Checkpoints {
             dir,
             segments,
             kept: Mutex::default(),
+            outlines: OutlineCache::default(),
+            outlined: Mutex::default(),
             unreadable: Mutex::default(),
             stuck: Mutex::default(),
             last_number: AtomicU64::default(),

@@ -14,6 +14,27 @@ const RESUME_BYTES: u64 = 16 << 20;
 const RESUME_POINTS_MAX: usize = 8;
 
 impl Checkpoints {
+    /// Measures one segment of the newest checkpoint, so that [`Checkpoints::read`] need not visit its records while a receiver
+    /// waits. False if all are measured.
+    pub fn prepare_snapshot(&self) -> bool {
+        let outlined = *self.shared.outlined.lock();
+        let kept = self.shared.kept.lock();
+        let newest = kept.own().last().filter(|newest| Some(newest.name) != outlined);
+        let newest = newest.and_then(|newest| Some((newest.name, newest.sealed.clone()?)));
+        drop(kept);
+        let Some((name, sealed)) = newest else { return false };
+        let has_measured = self.shared.outlines.measure_next(&sealed);
+        if !has_measured {
+            *self.shared.outlined.lock() = Some(name);
+        }
+        has_measured
+    }
+
+    /// The number of records that were visited to measure snapshots.
+    pub fn measured_record_count(&self) -> u64 {
+        self.shared.outlines.visited_count()
+    }
+
     /// Begins the snapshot of a checkpoint. With `since`, it has only the changes after that revision, if the checkpoint
     /// knows all deletions since then.
     pub fn read(
@@ -35,7 +56,7 @@ impl Checkpoints {
         let auth = state.auth.clone();
         let leases = leases.view();
         let contents = Contents { position, state: state.encode(), leases, auth };
-        let export = sealed.export_after(since.unwrap_or(0));
+        let export = sealed.export_outlined(since.unwrap_or(0), &self.shared.outlines);
         let disk_bytes = export.file_bytes() + info.bytes;
         let metadata = BackupMetadata { base, ..BackupMetadata::default() };
         let start = Encoding::of_state(contents, (revisions, export), metadata, None);

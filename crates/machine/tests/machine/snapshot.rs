@@ -10,7 +10,7 @@ use kvorum_random::Random;
 use crate::checkpoint::{contents, for_each_damage, pinned_path, pinned_state, populated};
 use crate::fixture::{
     Fixture, files, finish_checkpoint, manifest_indexes, member_dir, named_segments, options,
-    position, receive, state_files, transfer, transfer_increment, unnamed_files,
+    position, receive, state_files, tiny_options, transfer, transfer_increment, unnamed_files,
 };
 use crate::increments::announced;
 use crate::scene::state;
@@ -464,5 +464,33 @@ fn issue_18055_a_snapshot_that_waits_is_installed_though_newer_ones_have_come() 
         let log = leader.log[..=installed as usize].to_vec();
         let restarted = Fixture::with(disk, log, Some(installed)).unwrap();
         assert_eq!(restarted.view().hash(0).unwrap(), hash);
+    }
+}
+
+/// Regression test: the sender visited every record twice before its header, for which the receiver waits only 10 s.
+#[test]
+fn a_snapshot_begins_without_a_visit_to_the_records() {
+    for key_count in [300, 3000] {
+        let mut fixture = Fixture::with_options(FaultyDisk::new(), tiny_options(), vec![], None)
+            .expect("an empty disk opens");
+        for number in 0..key_count {
+            fixture.put(&format!("key{number}"), "value").unwrap();
+            fixture.maintain();
+        }
+        let info = fixture.checkpoint().unwrap();
+        let checkpoints = &fixture.checkpoints;
+        while checkpoints.prepare_snapshot() {}
+        assert_eq!(checkpoints.measured_record_count(), key_count);
+        checkpoints.read(&info, None).unwrap();
+        assert_eq!(checkpoints.measured_record_count(), key_count);
+        checkpoints.read(&info, Some(10)).unwrap();
+        let visited_count = checkpoints.measured_record_count() - key_count;
+        assert!(visited_count < 100, "an increment visits {visited_count} of {key_count} records");
+
+        fixture.put("later", "value").unwrap();
+        fixture.checkpoint().unwrap();
+        while fixture.checkpoints.prepare_snapshot() {}
+        let visited_count = fixture.checkpoints.measured_record_count() - key_count;
+        assert!(visited_count < 200, "a checkpoint visits {visited_count} of {key_count} records");
     }
 }

@@ -1,12 +1,14 @@
 //! Exports a state as a sequence of blocks.
 
 use std::fmt;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use kvorum_types::Revision;
 
 use super::block::Block;
 use super::block_builder::BlockBuilder;
+use super::outline::{Outline, OutlineCache};
 use super::pack::{BlockFill, PackLimits};
 use crate::change::{Change, StoredChange};
 use crate::content::{Content, Run};
@@ -27,6 +29,8 @@ pub struct Export {
     /// The first change that was not exported yet.
     next_change: u64,
     next_serial: u64,
+    /// The blocks and marks to come, if they were measured in advance. None after the first block.
+    outline: Option<Arc<Outline>>,
 }
 
 impl fmt::Debug for Export {
@@ -93,6 +97,13 @@ impl Sealed {
         let segments = self.segments.clone();
         Export::new(Content { source, segments, tail: Tail::new(self.next_change) }, revision)
     }
+
+    /// Like [`Sealed::export_after`], but [`Export::size`] and [`Export::time_marks`] come from the cache. So they cost little
+    /// for the segments that it has measured before.
+    pub fn export_outlined(&self, revision: i64, cache: &OutlineCache) -> Export {
+        let export = self.export_after(revision);
+        Export { outline: Some(Arc::new(cache.of_export(self, export.next_change))), ..export }
+    }
 }
 
 impl Export {
@@ -100,7 +111,7 @@ impl Export {
         let next_change = content.change_at(Revision::new(after.saturating_add(1), 0));
         let segments = content.segments.seek(|slot| slot.change < next_change);
         let kept = KeptFiles::for_reading(segments.map(|segment| &segment.file));
-        Export { kept, content, view: None, next_change, next_serial: 1 }
+        Export { kept, content, view: None, next_change, next_serial: 1, outline: None }
     }
 
     /// Lets go of the view's index, which takes more memory the longer it is held while keys change.
@@ -125,11 +136,17 @@ impl Export {
 
     /// The times of the changes to come. Reads no record.
     pub fn time_marks(&self) -> Vec<TimeMark> {
-        self.content.exported_marks(self.next_change)
+        match &self.outline {
+            Some(outline) => outline.marks.clone(),
+            None => self.content.exported_marks(self.next_change),
+        }
     }
 
     /// The number of blocks to come, and their total length. Reads no record.
     pub fn size(&self) -> (u64, u64) {
+        if let Some(outline) = &self.outline {
+            return (outline.block_count, outline.block_bytes);
+        }
         let mut next = self.next_change;
         let mut count = 0;
         let mut bytes = 0;
@@ -152,6 +169,7 @@ impl Export {
         assert_eq!(block.len(), block_bytes, "a block has the length that was announced");
         self.next_change = end;
         self.next_serial += 1;
+        self.outline = None;
         Ok(Some(block))
     }
 

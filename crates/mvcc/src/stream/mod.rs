@@ -6,10 +6,12 @@ mod block;
 mod block_builder;
 mod export;
 mod history_packer;
+mod outline;
 mod pack;
 mod splice;
 
 pub use block::{changes_in, check_block};
 pub use export::Export;
 pub use history_packer::HistoryPacker;
+pub use outline::OutlineCache;
 pub use splice::Splice;

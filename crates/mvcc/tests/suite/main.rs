@@ -13,6 +13,7 @@ mod full_disk;
 mod fuzz;
 mod increments;
 mod model;
+mod outlines;
 mod regressions;
 mod scripts;
 mod starvation;

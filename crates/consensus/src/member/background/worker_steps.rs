@@ -111,6 +111,7 @@ impl WorkerSteps {
             }
             let pause = reclaimer.step(clock.now());
             let Step::Wait(time) = step else { return step };
+            let pause = checkpointer.prepare_snapshot(&clock).map_or(pause, |it| it.min(pause));
             Step::Wait(Some(time.map_or(pause, |time| time.min(pause))))
         })
     }
