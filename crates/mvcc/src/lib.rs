@@ -99,7 +99,7 @@ pub use hub::CompactionObserver;
 pub use maintainer::{
     Defragmentation, DefragmentationStatus, Maintained, Maintainer, UnpausedMaintenance,
 };
-pub use open::{create, open};
+pub use open::{create, open, open_with_progress};
 pub use read::{KeyState, RangeOptions, RangeResult, Read};
 pub use record::Record;
 pub use resolve::Meter;

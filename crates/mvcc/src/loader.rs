@@ -38,8 +38,13 @@ pub(crate) struct Loader {
 }
 
 impl Loader {
-    /// Reads and checks the key tables of a listing.
-    pub fn load(directory: &SegmentDirectory, listing: &Listing) -> Result<Loader, FileError> {
+    /// Reads and checks the key tables of a listing. Calls `on_indexed` with the number of records indexed so far.
+    pub fn load(
+        directory: &SegmentDirectory,
+        listing: &Listing,
+        mut on_indexed: impl FnMut(u64),
+    ) -> Result<Loader, FileError> {
+        let mut indexed_count = 0;
         let Listing { revisions, next_change, .. } = *listing;
         let mut loader = Loader { revisions, next_change, ..Loader::default() };
         let mut serials = BTreeSet::new();
@@ -47,20 +52,30 @@ impl Loader {
             if !serials.insert(seal.serial) {
                 return Err(FileError::corrupt(format!("segment {} is listed twice", seal.serial)));
             }
-            loader.add(directory, seal)?;
+            loader.add(directory, seal, || {
+                indexed_count += 1;
+                on_indexed(indexed_count);
+            })?;
         }
         loader.check_gaps(next_change)?;
         Ok(loader)
     }
 
-    fn add(&mut self, directory: &SegmentDirectory, seal: &Seal) -> Result<(), FileError> {
+    fn add(
+        &mut self,
+        directory: &SegmentDirectory,
+        seal: &Seal,
+        mut on_record: impl FnMut(),
+    ) -> Result<(), FileError> {
         let missing = || FileError::corrupt(format!("segment {} is missing", seal.serial));
         let file = directory.file(seal.serial)?.ok_or_else(missing)?;
         let known = self.segments.iter().rev().find_map(|segment| segment.dictionary.as_ref());
         let (segment, table) = Segment::load(file, seal, known.map(|(_, known)| known))?;
         let segment = Arc::new(segment);
         self.segments.push(segment.clone());
-        table.entries().try_for_each(|entry| self.add_change(&segment, &entry))
+        table
+            .entries()
+            .try_for_each(|entry| self.add_change(&segment, &entry).map(|()| on_record()))
     }
 
     fn add_change(&mut self, segment: &Segment, entry: &KeyEntry<'_>) -> Result<(), FileError> {

@@ -20,7 +20,16 @@ use crate::writer::Writer;
 /// Opens the store of a listing: reads and verifies its key tables, and builds the index. It reads no value unless a key
 /// table is damaged, and writes nothing.
 pub fn open(directory: &SegmentDirectory, listing: &Listing) -> Result<Opened, FileError> {
-    Ok(start(directory, listing, Loader::load(directory, listing)?))
+    open_with_progress(directory, listing, |_| {})
+}
+
+/// Like [`open`]. Calls `on_indexed` with the number of records indexed so far, which ends at [`Listing::record_count`].
+pub fn open_with_progress(
+    directory: &SegmentDirectory,
+    listing: &Listing,
+    on_indexed: impl FnMut(u64),
+) -> Result<Opened, FileError> {
+    Ok(start(directory, listing, Loader::load(directory, listing, on_indexed)?))
 }
 
 /// Creates an empty store, at revision 1.

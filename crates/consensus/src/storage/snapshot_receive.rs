@@ -285,7 +285,11 @@ async fn finish(
     let finish = move || {
         let begun = clock.now();
         let mut synced_at = begun;
-        let finished = partial.receiver.finish_with(|| synced_at = clock.now());
+        let finished = partial.receiver.finish_with(|indexed_count, _| {
+            if indexed_count == 0 {
+                synced_at = clock.now();
+            }
+        });
         (finished, synced_at.saturating_sub(begun))
     };
     let (finished, sync_took) = transfers.run(finish).await?;

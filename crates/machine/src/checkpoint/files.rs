@@ -227,7 +227,7 @@ impl Checkpoints {
         let listing = Manifest::read(&*self.shared.disk, &info.path)?.listing;
         let loaded =
             Manifest::read_state(&*self.shared.disk, &info.path).and_then(|(state, leases)| {
-                Loaded::open((self.segments(), &listing), state, leases, &info.path)
+                Loaded::open((self.segments(), &listing), state, leases, &info.path, |_| {})
             });
         if let Some(known) = self.shared.kept.lock().get_mut(info) {
             known.sealed = loaded.as_ref().ok().map(|loaded| loaded.store.sealed.clone());

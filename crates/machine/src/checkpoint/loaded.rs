@@ -28,8 +28,10 @@ impl Loaded {
         state: State,
         mut leases: Table,
         path: &Path,
+        on_indexed: impl FnMut(u64),
     ) -> Result<Loaded, CheckpointError> {
-        let mut store = mvcc::open(segments, listing).map_err(CheckpointError::store(path))?;
+        let mut store = mvcc::open_with_progress(segments, listing, on_indexed)
+            .map_err(CheckpointError::store(path))?;
         let attached = std::mem::take(&mut store.leased).into_iter();
         let unknown = |lease| CheckpointError::UnknownLease { path: path.to_owned(), lease };
         leases.attach_all(attached.map(|(key, id)| (key, LeaseId(id)))).map_err(unknown)?;

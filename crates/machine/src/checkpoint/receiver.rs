@@ -142,11 +142,15 @@ impl CheckpointReceiver {
 
     /// Builds the index, and adds the checkpoint to the member's. Durable on return.
     pub fn finish(self) -> Result<Checkpoint, CheckpointError> {
-        self.finish_with(|| {})
+        self.finish_with(|_, _| {})
     }
 
-    /// Like [`CheckpointReceiver::finish`]. Calls `on_synced` when the segments are durable, before the index is built.
-    pub fn finish_with(mut self, on_synced: impl FnOnce()) -> Result<Checkpoint, CheckpointError> {
+    /// Like [`CheckpointReceiver::finish`]. Calls `on_indexed` with the number of records indexed so far, and the number of all.
+    /// The first call, with 0, comes when the segments are durable.
+    pub fn finish_with(
+        mut self,
+        mut on_indexed: impl FnMut(u64, u64),
+    ) -> Result<Checkpoint, CheckpointError> {
         let begun = self.begun.take().filter(|_| self.parser.next_bytes().is_none());
         let (position, revisions, mut state) = begun.ok_or_else(|| self.parser.truncated())?;
         let leases;
@@ -155,10 +159,12 @@ impl CheckpointReceiver {
         let path = self.parser.path();
         let finished = self.restore.finish(revisions);
         let (listing, _files) = finished.map_err(CheckpointError::restore(path))?;
-        on_synced();
+        let record_count = listing.record_count();
+        on_indexed(0, record_count);
+        let on_indexed = |indexed_count| on_indexed(indexed_count, record_count);
         let encoded = state.encode();
         let auth = state.auth.clone();
-        let loaded = Loaded::open((&shared.segments, &listing), state, leases, path)?;
+        let loaded = Loaded::open((&shared.segments, &listing), state, leases, path, on_indexed)?;
         let contents = Contents { position, state: encoded, leases: loaded.leases.view(), auth };
         let life = Arc::default();
         let writer =

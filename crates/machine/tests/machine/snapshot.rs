@@ -494,3 +494,19 @@ fn a_snapshot_begins_without_a_visit_to_the_records() {
         assert!(visited_count < 200, "a checkpoint visits {visited_count} of {key_count} records");
     }
 }
+
+#[test]
+fn a_receiver_reports_each_record_that_it_indexes() {
+    let mut fixture = Fixture::new();
+    for number in 0..5 {
+        fixture.put(&format!("key{number}"), "value").unwrap();
+    }
+    fixture.checkpoint().unwrap();
+    let mut receiver = Fixture::new().checkpoints.receive(None);
+    receiver.write(&fixture.snapshot()).unwrap();
+    let mut reports = Vec::new();
+    receiver
+        .finish_with(|indexed_count, all_count| reports.push((indexed_count, all_count)))
+        .unwrap();
+    assert_eq!(reports, [0, 1, 2, 3, 4, 5].map(|indexed_count| (indexed_count, 5)));
+}

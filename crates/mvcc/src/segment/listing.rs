@@ -68,6 +68,11 @@ impl Listing {
         self.segments.iter().fold(0, |sum, seal| sum.saturating_add(seal.file_bytes))
     }
 
+    /// The number of records in all segments.
+    pub fn record_count(&self) -> u64 {
+        self.segments.iter().map(|seal| u64::from(seal.record_count)).sum()
+    }
+
     /// Encodes the listing. The caller protects the bytes with a checksum and a format version.
     pub fn encode(&self) -> Vec<u8> {
         let Revisions { revision, compact_revision, deletions_after } = self.revisions;
