@@ -12,6 +12,7 @@
 //! | [`leadership`] | who leads, after a failure or by a handover | `consensus/src/elections` |
 //! | [`membership`] | who joins, votes, is replaced or removed | `consensus/src/membership` |
 //! | [`witness`] | when a leader holds the witness | `consensus/src/membership/witness` |
+//! | [`catch_up`] | how far a member is with its snapshot, and when it will be done | `consensus/src/snapshots` |
 //! | [`compaction`] | which history is dropped | `server/src/tasks` |
 //! | [`hashes`] | whose data is right when members differ | `server/src/tasks`, `server/src/doctor` |
 //! | [`migration`] | whether this cluster or an etcd takes writes | `server/src/migration/live` |
@@ -29,6 +30,7 @@
 //! restored (`backup/src/plan.rs`), and when a lease ends (`lease/src/lib.rs`). The schedules of scrubs and erasures (`server/src/tasks`)
 //! and the alarm of the quota (`server/src/limits/space.rs`) change no key and no history, and are the server's.
 
+pub mod catch_up;
 pub mod compaction;
 pub mod doctor;
 pub mod hashes;

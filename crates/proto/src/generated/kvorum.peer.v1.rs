@@ -417,6 +417,39 @@ pub struct LeaseCount {
     #[prost(uint64, optional, tag = "4")]
     pub lease_count_max: ::core::option::Option<u64>,
 }
+/// The catch-ups that one member knows of: its own, and those of the members that it has sent a snapshot.
+///
+/// A ViewResponse has this message behind its ClusterView, in the same bytes. It is no field of that, because released programs
+/// can name all of its fields.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CatchUps {
+    #[prost(message, repeated, tag = "15")]
+    pub members: ::prost::alloc::vec::Vec<CatchUp>,
+}
+/// A member that catches up by a snapshot.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CatchUp {
+    #[prost(fixed64, tag = "1")]
+    pub member_id: u64,
+    #[prost(message, optional, tag = "2")]
+    pub progress: ::core::option::Option<CatchUpProgress>,
+    /// The time since its last progress.
+    #[prost(uint64, tag = "3")]
+    pub idle_seconds: u64,
+    /// The estimated time until its stage ends. Absent while the work that is left has not shrunk.
+    #[prost(uint64, optional, tag = "4")]
+    pub seconds_left: ::core::option::Option<u64>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CatchUpProgress {
+    #[prost(enumeration = "CatchUpStage", tag = "1")]
+    pub stage: i32,
+    /// The work of the stage, in its unit. The total is 0 if it is not known.
+    #[prost(uint64, tag = "2")]
+    pub done: u64,
+    #[prost(uint64, tag = "3")]
+    pub total: u64,
+}
 /// The result of a member's check that it keeps up with a leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -488,6 +521,46 @@ impl Resource {
             "RESOURCE_KEYS" => Some(Self::Keys),
             "RESOURCE_BYTES" => Some(Self::Bytes),
             "RESOURCE_HISTORY_BYTES" => Some(Self::HistoryBytes),
+            _ => None,
+        }
+    }
+}
+/// The stages of a catch-up, in their order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum CatchUpStage {
+    Unspecified = 0,
+    /// The member stores the snapshot. The unit is bytes before compression.
+    Transfer = 1,
+    /// It builds the index. The unit is records.
+    Index = 2,
+    /// It attaches leases, writes a manifest, and switches to the new state. The total is in records, and none is reported as done.
+    Switch = 3,
+    /// It fetches the log that was written since the snapshot. The unit is entries.
+    Replay = 4,
+}
+impl CatchUpStage {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "CATCH_UP_STAGE_UNSPECIFIED",
+            Self::Transfer => "CATCH_UP_STAGE_TRANSFER",
+            Self::Index => "CATCH_UP_STAGE_INDEX",
+            Self::Switch => "CATCH_UP_STAGE_SWITCH",
+            Self::Replay => "CATCH_UP_STAGE_REPLAY",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "CATCH_UP_STAGE_UNSPECIFIED" => Some(Self::Unspecified),
+            "CATCH_UP_STAGE_TRANSFER" => Some(Self::Transfer),
+            "CATCH_UP_STAGE_INDEX" => Some(Self::Index),
+            "CATCH_UP_STAGE_SWITCH" => Some(Self::Switch),
+            "CATCH_UP_STAGE_REPLAY" => Some(Self::Replay),
             _ => None,
         }
     }
@@ -936,7 +1009,7 @@ pub struct SnapshotChunk {
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SnapshotAck {
     /// The next chunk that the receiver expects. All chunks before it have been written. In the reply to the header, this
-    /// is the point at which an earlier, interrupted transfer of the same snapshot ended.
+    /// is the point at which an earlier, interrupted transfer of the same snapshot ended. All bits are set if it expects none now.
     #[prost(uint64, tag = "1")]
     pub next_number: u64,
     /// The snapshot has been verified and installed, so the transfer is complete.
@@ -951,6 +1024,9 @@ pub struct SnapshotAck {
     /// In the reply to a header that offers an increment: the revision of the receiver's state. A second header follows.
     #[prost(int64, tag = "5")]
     pub since_revision: i64,
+    /// The progress of the installation, after the last chunk. Absent before version 0.5.0.
+    #[prost(message, optional, tag = "6")]
+    pub progress: ::core::option::Option<CatchUpProgress>,
 }
 /// Requests a snapshot, for a member that has lost its state. The reply is a SnapshotHeader followed by chunks, or a
 /// SnapshotAck with a refusal.
