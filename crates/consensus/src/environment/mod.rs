@@ -38,7 +38,7 @@ pub(crate) use self::stop::Stop;
 pub use self::transport::{
     Channel, MESSAGE_BYTES_MAX, OtherCluster, OtherRun, PipeRx, PipeTx, Removed, Transport,
 };
-pub(crate) use self::watchdog::{LOG_WRITER, OnHang, Watchdog};
+pub(crate) use self::watchdog::{CHECKPOINT_WORKER, LOG_WRITER, OnHang, Watchdog};
 pub use self::worker::{Notifier, Step, Worker, Workers};
 
 /// The surroundings of a member: the runtime of its tasks, and the connections to other members. A pair of the two is an

@@ -26,6 +26,9 @@ use super::errors::FatalError;
 /// The name of the worker that writes and syncs the log.
 pub(crate) const LOG_WRITER: &str = "kv-wal-write";
 
+/// The name of the worker that writes manifests, and indexes received snapshots.
+pub(crate) const CHECKPOINT_WORKER: &str = "kv-checkpoint";
+
 /// The number of checks in a row that must find a step late before the member stops for it.
 const SIGHTINGS: u32 = 5;
 
@@ -47,8 +50,11 @@ pub(crate) struct StepTimer {
 
 impl StepTimer {
     pub(crate) fn begin(&self) {
-        let micros = u64::try_from(self.clock.now().as_micros()).unwrap_or(u64::MAX - 1);
-        self.began.store(micros + 1, Ordering::Relaxed);
+        self.began.store(self.encoded_now(), Ordering::Relaxed);
+    }
+
+    fn encoded_now(&self) -> u64 {
+        u64::try_from(self.clock.now().as_micros()).unwrap_or(u64::MAX - 1) + 1
     }
 
     pub(crate) fn end(&self) {
@@ -108,6 +114,16 @@ impl Watchdog {
     pub(crate) fn time_in_step(&self, worker: &str) -> Option<Duration> {
         let watched = self.watched.lock();
         watched.iter().find(|watched| watched.worker == worker)?.timer.time_in_step()
+    }
+
+    /// Counts the time of this worker's current step from now, because the step has made progress.
+    pub(crate) fn record_progress(&self, worker: &str) {
+        let watched = self.watched.lock();
+        let Some(Watched { timer, .. }) = watched.iter().find(|it| it.worker == worker) else {
+            return;
+        };
+        let restart = |began| (began != 0).then(|| timer.encoded_now());
+        let _ = timer.began.fetch_update(Ordering::Relaxed, Ordering::Relaxed, restart);
     }
 
     /// True if the last check found a step late.
@@ -179,6 +195,19 @@ mod tests {
         assert!((1..SIGHTINGS).all(|_| watchdog.check(LIMIT).is_none()));
         let error = watchdog.check(LIMIT).expect("it hangs");
         assert_eq!(error.to_string(), "the worker `store` has not come back for 61 s");
+    }
+
+    #[test]
+    fn a_step_that_makes_progress_is_not_late() {
+        let (seconds, clock) = clock();
+        let watchdog = Watchdog::new(clock);
+        let timer = watchdog.watch("index", OnHang::Report);
+        watchdog.record_progress("index");
+        assert_eq!(timer.time_in_step(), None);
+        timer.begin();
+        seconds.store(600, Ordering::Relaxed);
+        watchdog.record_progress("index");
+        assert!(watchdog.check(LIMIT).is_none() && !watchdog.has_late());
     }
 
     #[test]

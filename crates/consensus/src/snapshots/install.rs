@@ -26,7 +26,7 @@ use crate::peers::messages::{Vote, codec};
 use crate::peers::{Rx, Tx};
 use crate::raft::adapters::snapshot_meta;
 use crate::storage::snapshot_send::{self, Source};
-use crate::storage::{SnapshotData, refuse, with_acks};
+use crate::storage::{SnapshotData, refuse, snapshot_receive, with_acks};
 
 /// Interval at which openraft is checked until it is idle.
 const IDLE_INTERVAL: Duration = Duration::from_millis(2);
@@ -67,6 +67,7 @@ impl<E: Environment> Snapshots<E> {
         let vote = codec::vote_from_wire(header.vote).map_err(io::Error::other)?;
         let busy = || io::Error::other("another snapshot is being received");
         let mut incoming = self.incoming.try_lock().map_err(|_| busy())?;
+        let _reception = self.transfers.reception.begin();
         self.raft.leadership.heard_leader();
         let left_bytes =
             if self.retention.is_disk_nearly_full() { 0 } else { self.raft.settings.left_bytes };
@@ -77,14 +78,9 @@ impl<E: Environment> Snapshots<E> {
             self.budget.set_refused(true);
         }
         let checkpoint = received?;
-        // Installing can take long. The acks keep the sender from timing out meanwhile.
-        let vote = with_acks::<E::Runtime, _>(tx, self.install(vote, checkpoint)).await??;
-        let ack = peer::SnapshotAck {
-            installed: true,
-            vote: Some(codec::vote_to_wire(&vote)),
-            ..peer::SnapshotAck::default()
-        };
-        codec::send(tx, Body::SnapshotAck(ack)).await
+        let installing = self.install(vote, checkpoint);
+        let vote = with_acks::<E::Runtime, _>(tx, &self.transfers, installing).await??;
+        codec::send(tx, snapshot_receive::installed(Some(codec::vote_to_wire(&vote)))).await
     }
 
     /// Installs a snapshot that this member has asked for, in the name of the leader that it follows now.

@@ -110,6 +110,7 @@ impl<E: Environment> Snapshots<E> {
             snapshot_receive::request::<E::Runtime>(&mut tx, &mut rx, index_min).await?;
         // An increment would need the state that may have to be deleted.
         header.offers_increment = false;
+        let _reception = self.transfers.reception.begin();
         let transfer = self.transfers.begin(leader, Direction::Received);
         if let Err(error) = self.replace(&mut tx, &mut rx, &header, &mut incoming).await {
             refuse(&mut tx, error.to_string()).await;
@@ -141,11 +142,12 @@ impl<E: Environment> Snapshots<E> {
             }
             Decision::ReceiveBesideState => {}
             Decision::DeleteStateFirst => {
-                with_acks::<E::Runtime, _>(tx, self.delete_state(header.index)).await??;
+                with_acks::<E::Runtime, _>(tx, &self.transfers, self.delete_state(header.index))
+                    .await??;
             }
         }
         let checkpoint = incoming.receive::<E::Runtime>(tx, rx, header, 0, &self.transfers).await?;
-        with_acks::<E::Runtime, _>(tx, self.install_requested(checkpoint)).await?
+        with_acks::<E::Runtime, _>(tx, &self.transfers, self.install_requested(checkpoint)).await?
     }
 
     /// Deletes what earlier transfers have left, and measures the disk.

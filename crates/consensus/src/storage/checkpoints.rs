@@ -21,6 +21,7 @@ use kvorum_wal::Log;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, oneshot};
 
+use super::reception::Reception;
 use crate::environment::{
     Clock, Direction, FatalError, Notifier, Observers, RepeatLimit, SnapshotTransfer, Step, Stop,
 };
@@ -62,6 +63,7 @@ pub(crate) struct Transfers {
     /// Counts the snapshot bytes sent.
     pub(crate) sent: Arc<Mutex<SnapshotTraffic>>,
     pub(crate) observers: Arc<Observers>,
+    pub(crate) reception: Reception,
 }
 
 impl Transfers {
@@ -266,6 +268,7 @@ pub(crate) fn new(
         checkpoints,
         jobs: jobs_tx,
         notifier,
+        reception: Reception::new(clock.clone()),
         clock,
         warnings,
         is_disk_nearly_full: Arc::default(),

@@ -22,38 +22,47 @@ impl Default for MinRate {
     }
 }
 
-impl MinRate {
-    /// The bytes that a reader must take in this time.
-    fn bytes_in(&self, time: Duration) -> u64 {
-        let milliseconds = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-        self.bytes_per_second.saturating_mul(milliseconds) / 1000
-    }
-}
-
 /// Measures how fast a reader takes data: a client its backup, or a member its snapshot. Only the time spent waiting for
 /// the reader counts, not the time in which it waits for this member's disk.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RateMeter {
-    rate: MinRate,
+    /// The minimum rate, in the unit of the counts that are checked, and the time over which it is measured.
+    per_second: u64,
+    window: Duration,
     /// The time since which the reader is waited for; None while it waits for this member.
     waits_since: Option<Duration>,
     /// The time spent waiting since the last check.
     waited: Duration,
-    /// The bytes taken at the last check.
-    taken_bytes: u64,
+    /// The count at the last check.
+    taken_count: u64,
 }
 
 /// The reader took less than its minimum rate.
-#[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
-#[error("{taken_bytes} bytes in {} s", waited.as_secs())]
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) struct TooSlow {
-    taken_bytes: u64,
-    waited: Duration,
+    pub(super) taken_count: u64,
+    pub(super) waited: Duration,
 }
 
 impl RateMeter {
     pub(crate) fn new(rate: MinRate, now: Duration) -> RateMeter {
-        RateMeter { rate, waits_since: Some(now), waited: Duration::ZERO, taken_bytes: 0 }
+        RateMeter::starting_at(0, rate.bytes_per_second, rate.window, now)
+    }
+
+    /// A meter for any unit, of which the reader has taken `taken_count` already.
+    pub(super) fn starting_at(
+        taken_count: u64,
+        per_second: u64,
+        window: Duration,
+        now: Duration,
+    ) -> RateMeter {
+        RateMeter {
+            per_second,
+            window,
+            waits_since: Some(now),
+            waited: Duration::ZERO,
+            taken_count,
+        }
     }
 
     /// Stops counting time: the reader waits for this member now.
@@ -70,11 +79,11 @@ impl RateMeter {
     /// The time that the reader is still waited for before the next check.
     pub(super) fn left(&self, now: Duration) -> Duration {
         let waiting = self.waits_since.map_or(Duration::ZERO, |since| now.saturating_sub(since));
-        self.rate.window.saturating_sub(self.waited + waiting)
+        self.window.saturating_sub(self.waited + waiting)
     }
 
-    /// Checks the reader, which has taken `taken_bytes` in total, if it was waited for during a whole window.
-    pub(crate) fn check(&mut self, now: Duration, taken_bytes: u64) -> Result<(), TooSlow> {
+    /// Checks the reader, which has taken `taken_count` in total, if it was waited for during a whole window.
+    pub(crate) fn check(&mut self, now: Duration, taken_count: u64) -> Result<(), TooSlow> {
         if !self.left(now).is_zero() {
             return Ok(());
         }
@@ -83,10 +92,11 @@ impl RateMeter {
             self.resume(now);
         }
         let waited = std::mem::take(&mut self.waited);
-        let before = std::mem::replace(&mut self.taken_bytes, taken_bytes);
-        let taken_bytes = taken_bytes.saturating_sub(before);
-        let is_slow = taken_bytes < self.rate.bytes_in(waited);
-        if is_slow { Err(TooSlow { taken_bytes, waited }) } else { Ok(()) }
+        let before = std::mem::replace(&mut self.taken_count, taken_count);
+        let taken_count = taken_count.saturating_sub(before);
+        let milliseconds = u64::try_from(waited.as_millis()).unwrap_or(u64::MAX);
+        let is_slow = taken_count < self.per_second.saturating_mul(milliseconds) / 1000;
+        if is_slow { Err(TooSlow { taken_count, waited }) } else { Ok(()) }
     }
 }
 
@@ -112,7 +122,7 @@ mod tests {
         rate_meter.check(501 * SECOND, ENOUGH).expect("it was fast enough");
         rate_meter.check(510 * SECOND, ENOUGH).expect("the next window is not over");
         let error = rate_meter.check(511 * SECOND, 2 * ENOUGH - 1).expect_err("it has become slow");
-        assert_eq!(error.to_string(), "99 bytes in 10 s");
+        assert_eq!(error, TooSlow { taken_count: 99, waited: 10 * SECOND });
     }
 
     #[test]

@@ -8,8 +8,10 @@ pub(crate) mod checkpoints;
 pub(crate) mod cost;
 mod counters;
 mod min_rate;
+mod reception;
 pub(crate) mod reclaim;
 mod repairs;
+mod snapshot_rate;
 pub(crate) mod snapshot_receive;
 pub(crate) mod snapshot_send;
 
@@ -22,5 +24,6 @@ pub(crate) use self::budget::Budget;
 pub(crate) use self::checkpoints::{Checkpointer, Schedule, SnapshotData, Transfers};
 pub use self::counters::ApplyStats;
 pub use self::min_rate::MinRate;
+pub(crate) use self::reception::Reception;
 pub use self::repairs::{RepairError, RepairWaiter, Repairs};
 pub(crate) use self::snapshot_receive::{Incoming, IncomingSlot, refuse, with_acks};

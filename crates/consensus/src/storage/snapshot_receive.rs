@@ -4,27 +4,34 @@
 //!
 //! A snapshot for which the disk has no space is refused before any of it is sent. The sender offers it again and
 //! again, so the member catches up as soon as there is space.
+//!
+//! Once all chunks are stored, the index is built even if the connection breaks. The member then needs only an increment.
 
 use std::io;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_disk::is_out_of_space;
 use kvorum_machine::{Checkpoint, CheckpointReceiver, SnapshotBase};
 use kvorum_mvcc::disk_bytes_max;
-use kvorum_proto::peer;
+use kvorum_policy::catch_up::progress;
 use kvorum_proto::peer::message::Body;
+use kvorum_proto::peer::{self, CatchUpStage};
 use kvorum_types::Position;
 use openraft::async_runtime::Select2;
 
 use super::checkpoints::Transfers;
-use super::snapshot_send::{CHUNK_BYTES, invalid, receive};
+use super::snapshot_send::{CHUNK_BYTES, NO_CHUNK, invalid, receive};
 use crate::environment::{PipeRx, PipeTx, Runtime, SnapshotSaved};
 use crate::peers::messages::{codec, compression};
 
 /// The interval at which a busy receiver sends acknowledgements.
 const ACK_INTERVAL: Duration = Duration::from_secs(1);
 const _: () = assert!(2 * ACK_INTERVAL.as_millis() < super::snapshot_send::SILENCE_MAX.as_millis());
+
+/// The number of records that are indexed between two updates of the progress.
+const RECORDS_PER_UPDATE: u64 = 256;
 
 /// A snapshot needs the disk space that its sender reports, plus a margin of `1 / SPARE_PART`.
 const SPARE_PART: u64 = 8;
@@ -82,6 +89,11 @@ impl Incoming {
                 "a snapshot of {} bytes resumes at {received_bytes}",
                 partial.bytes
             );
+            transfers.reception.record(progress(
+                CatchUpStage::Transfer,
+                received_bytes,
+                partial.bytes,
+            ));
             let next_number = received_bytes / CHUNK_BYTES as u64;
             let ack = peer::SnapshotAck { next_number, ..peer::SnapshotAck::default() };
             let received = async {
@@ -104,7 +116,11 @@ impl Incoming {
             partial =
                 write(partial, chunk, transfers).await.inspect_err(|it| self.note_failure(it))?;
             if last {
-                let finished = with_acks::<R, _>(tx, finish(partial, transfers)).await?;
+                let mut finishing = pin!(finish(partial, transfers));
+                let finished = match with_acks::<R, _>(tx, transfers, finishing.as_mut()).await {
+                    Ok(finished) => finished,
+                    Err(_broken) => finishing.await,
+                };
                 let (checkpoint, sync_took) = finished.inspect_err(|it| self.note_failure(it))?;
                 let took = transfers.clock.now().saturating_sub(begun);
                 transfers.observers.report_save(SnapshotSaved { took, sync_took });
@@ -281,13 +297,19 @@ async fn finish(
     transfers: &Transfers,
 ) -> io::Result<(Checkpoint, Duration)> {
     let position = partial.position;
-    let clock = transfers.clock.clone();
+    let Transfers { clock, reception, .. } = transfers.clone();
+    reception.record(progress(CatchUpStage::Index, 0, 0));
     let finish = move || {
         let begun = clock.now();
         let mut synced_at = begun;
-        let finished = partial.receiver.finish_with(|indexed_count, _| {
+        let finished = partial.receiver.finish_with(|indexed_count, record_count| {
             if indexed_count == 0 {
                 synced_at = clock.now();
+            }
+            if indexed_count == record_count {
+                reception.record(progress(CatchUpStage::Switch, 0, record_count));
+            } else if indexed_count.is_multiple_of(RECORDS_PER_UPDATE) {
+                reception.record(progress(CatchUpStage::Index, indexed_count, record_count));
             }
         });
         (finished, synced_at.saturating_sub(begun))
@@ -300,9 +322,10 @@ async fn finish(
     Ok((checkpoint, sync_took))
 }
 
-/// Waits for `work`, and sends an ack every second meanwhile, so that the sender does not time out.
+/// Waits for `work`, and tells the sender the progress every second meanwhile.
 pub(crate) async fn with_acks<R: Runtime, A: Send>(
     tx: &mut impl PipeTx,
+    transfers: &Transfers,
     work: impl Future<Output = A> + Send,
 ) -> io::Result<A> {
     let mut work = Box::pin(work);
@@ -310,7 +333,9 @@ pub(crate) async fn with_acks<R: Runtime, A: Send>(
         match R::select2(work.as_mut(), R::sleep(ACK_INTERVAL)).await {
             Select2::First(done) => return Ok(done),
             Select2::Second(()) => {
-                let ack = peer::SnapshotAck { next_number: u64::MAX, ..Default::default() };
+                let progress = transfers.reception.progress();
+                let ack =
+                    peer::SnapshotAck { next_number: NO_CHUNK, progress, ..Default::default() };
                 codec::send(tx, Body::SnapshotAck(ack)).await?;
             }
         }
@@ -333,8 +358,19 @@ pub(crate) async fn request<R: Runtime>(
 
 /// Ends the transfer of a requested snapshot. The sender only needs this to close the connection.
 pub(crate) async fn confirm(tx: &mut impl PipeTx) {
-    let ack = peer::SnapshotAck { installed: true, ..peer::SnapshotAck::default() };
-    drop(codec::send(tx, Body::SnapshotAck(ack)).await);
+    drop(codec::send(tx, installed(None)).await);
+}
+
+/// The last acknowledgement of a transfer.
+pub(crate) fn installed(vote: Option<peer::Vote>) -> Body {
+    // Senders before 0.5.0 would take a chunk number of 0 for the progress of the transfer, and fail it as too slow.
+    let next_number = NO_CHUNK;
+    Body::SnapshotAck(peer::SnapshotAck {
+        installed: true,
+        vote,
+        next_number,
+        ..Default::default()
+    })
 }
 
 /// Tells the sender why its snapshot is refused.

@@ -8,13 +8,13 @@
 //!          <------------------------ ack: wants chunk n (what an earlier transfer left)
 //!   chunk n, n+1, .. (a few ahead) >
 //!          <------------------------ ack: wants chunk m
-//!          <------------------------ ack, every second while it verifies and installs
+//!          <------------------------ ack with its progress, every second while it installs
 //!          <------------------------ ack: installed
 //! ```
 //!
 //! The snapshot is encoded from the checkpoint's segments, which cannot be freed meanwhile. So a transfer is aborted if
-//! the receiver takes it too slowly, or if newer checkpoints have replaced this one and the disk gets full. The receiver
-//! keeps what it has by then, and goes on from there if it is offered the same snapshot again.
+//! the receiver is [too slow](super::snapshot_rate), or if newer checkpoints have replaced this one and the disk gets full. The
+//! receiver keeps what it has by then, and goes on from there if it is offered the same snapshot again.
 //!
 //! Every record is verified before it is sent. A damaged one fails the transfer, and the next checkpoint has it mended.
 
@@ -23,13 +23,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_machine::{CheckpointError, CheckpointInfo, CheckpointReader};
-use kvorum_proto::peer;
+use kvorum_policy::catch_up::progress;
 use kvorum_proto::peer::message::Body;
+use kvorum_proto::peer::{self, CatchUpStage};
 use parking_lot::Mutex;
 
 use super::applier::ApplierHandle;
 use super::checkpoints::Transfers;
-use super::min_rate::{MinRate, RateMeter};
+use super::snapshot_rate::ReceiverRate;
 use crate::environment::{MESSAGE_BYTES_MAX, PipeRx, PipeTx, Runtime};
 use crate::peers::messages::{Vote, codec, compression};
 
@@ -40,9 +41,8 @@ const _: () = assert!(CHUNK_BYTES < MESSAGE_BYTES_MAX, "a chunk is sent as one m
 const CHUNKS_AHEAD_MAX: u64 = 8;
 /// The longest silence of the other side before the transfer is aborted.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(10);
-/// The lowest rate at which a receiver may take a snapshot, counting only the time spent waiting for it. It is a quarter of
-/// 1 Mbit/s, because a link that narrow also carries entries, and perhaps a snapshot for another member.
-const RATE_MIN: MinRate = MinRate { bytes_per_second: 30 * 1024, window: Duration::from_secs(30) };
+/// The chunk number in the acknowledgements of a receiver that expects no chunk now.
+pub(super) const NO_CHUNK: u64 = u64::MAX;
 
 /// The header of a snapshot, and its bytes.
 type Opened = (peer::SnapshotHeader, Arc<Mutex<CheckpointReader>>);
@@ -115,7 +115,7 @@ pub(crate) async fn transfer<R: Runtime>(
 ) -> io::Result<peer::SnapshotAck> {
     // Offer the whole snapshot. A receiver that has an earlier state asks for the increment, and gets a second header.
     let mut since = None;
-    let (bytes, reader, mut ack) = loop {
+    let (bytes, reader, ack) = loop {
         let (header, reader) = source.open(since, vote).await?;
         let bytes = header.bytes;
         codec::send(&mut tx, Body::SnapshotHeader(header)).await?;
@@ -125,36 +125,58 @@ pub(crate) async fn transfer<R: Runtime>(
         }
         since = Some(ack.since_revision);
     };
-    let chunk_count = bytes.div_ceil(CHUNK_BYTES as u64).max(1);
-    let mut number = ack.next_number;
-    let clock = &source.transfers.clock;
-    let mut rate_meter = RateMeter::new(RATE_MIN, clock.now());
-    // Keep a few chunks in flight, from the one that the receiver wants next.
+    let (mut ack, mut rate) =
+        send_chunks::<R>(&mut tx, &mut rx, &source, (bytes, reader), ack).await?;
+    // The reader is gone, so the installation keeps no segment of this member.
     while !ack.installed {
+        if let Some(progress) = ack.progress {
+            rate.check(progress, source.transfers.clock.now())?;
+        }
+        ack = receive_ack::<R>(&mut rx).await?;
+    }
+    Ok(ack)
+}
+
+/// Keeps a few chunks in flight, from the one that the receiver wants first. Returns its first acknowledgement after the last one.
+async fn send_chunks<R: Runtime>(
+    tx: &mut impl PipeTx,
+    rx: &mut impl PipeRx,
+    source: &Source<'_>,
+    (bytes, reader): (u64, Arc<Mutex<CheckpointReader>>),
+    mut ack: peer::SnapshotAck,
+) -> io::Result<(peer::SnapshotAck, ReceiverRate)> {
+    let clock = &source.transfers.clock;
+    let chunk_count = bytes.div_ceil(CHUNK_BYTES as u64).max(1);
+    let stored = |number: u64| progress(CatchUpStage::Transfer, number * CHUNK_BYTES as u64, bytes);
+    let wants_chunk = |ack: &peer::SnapshotAck| !ack.installed && ack.next_number < chunk_count;
+    // A receiver that has to delete its state first wants no chunk until it has.
+    let mut rate = ReceiverRate::new(stored(0), clock.now());
+    while !ack.installed && !wants_chunk(&ack) {
+        rate.check(stored(0), clock.now())?;
+        ack = receive_ack::<R>(rx).await?;
+    }
+    let mut number = ack.next_number.min(chunk_count);
+    rate = ReceiverRate::new(stored(number), clock.now());
+    while wants_chunk(&ack) {
         if source.transfers.should_drop(&source.info) {
             return Err(io::Error::other("the disk is full, and a newer snapshot replaces this"));
         }
-        if number < chunk_count && number < ack.next_number.saturating_add(CHUNKS_AHEAD_MAX) {
+        if number < chunk_count.min(ack.next_number + CHUNKS_AHEAD_MAX) {
             // Time spent on this member's disk must not count against the receiver's rate.
-            rate_meter.pause(clock.now());
+            rate.meter.pause(clock.now());
             let mut chunk = source.read(&reader, number).await?;
-            rate_meter.resume(clock.now());
+            rate.meter.resume(clock.now());
             chunk.last = number + 1 == chunk_count;
-            codec::send(&mut tx, Body::SnapshotChunk(chunk)).await?;
+            codec::send(tx, Body::SnapshotChunk(chunk)).await?;
             number += 1;
         } else {
-            ack = receive_ack::<R>(&mut rx).await?;
-            // A receiver that has all chunks still has to verify and install the snapshot.
-            if ack.next_number < chunk_count {
-                let taken_bytes = ack.next_number.saturating_mul(CHUNK_BYTES as u64);
-                rate_meter.check(clock.now(), taken_bytes).map_err(|slow| {
-                    let what = format!("the receiver is too slow: {slow}");
-                    io::Error::new(io::ErrorKind::TimedOut, what)
-                })?;
+            ack = receive_ack::<R>(rx).await?;
+            if wants_chunk(&ack) {
+                rate.check(stored(ack.next_number), clock.now())?;
             }
         }
     }
-    Ok(ack)
+    Ok((ack, rate))
 }
 
 async fn receive_ack<R: Runtime>(rx: &mut impl PipeRx) -> io::Result<peer::SnapshotAck> {

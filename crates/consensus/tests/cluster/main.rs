@@ -4,6 +4,7 @@ mod appends;
 mod autopilot;
 mod catch_up;
 mod catching_up;
+mod convergence;
 mod copies;
 mod disk_usage;
 mod doubt;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::leader_publisher::LeaderPublisher;
-use crate::environment::{Environment, SmallFile, Stop, Watchdog};
+use crate::environment::{CHECKPOINT_WORKER, Environment, SmallFile, Stop, Watchdog};
 use crate::leases::LeaseRequests;
 use crate::member::components::Components;
 use crate::membership::forced_peers::ForcedPeers;
@@ -12,6 +12,7 @@ use crate::membership::removal::Removal;
 use crate::raft::RaftMember;
 use crate::reads::Reads;
 use crate::reads::repair::Fetcher;
+use crate::storage::Reception;
 use crate::writes::Proposals;
 
 /// The interval for checking for requests that have timed out and workers that hang.
@@ -72,7 +73,7 @@ pub(crate) fn spawn_all<E: Environment>(
     });
     raft.spawn(fetcher.run());
     raft.spawn(components.peer_service().run_offers());
-    raft.spawn(queues.sweep(raft.clone(), elections.watchdog.clone()));
+    raft.spawn(queues.sweep(raft.clone(), elections.watchdog.clone(), transfers.reception.clone()));
     raft.spawn(raft.clone().evict_on_growth());
     // Not `raft.spawn`, which would cancel this task at the very stop that it waits for.
     E::spawn(shut_down_after_fatal(components.clone()));
@@ -99,9 +100,15 @@ impl Queues {
 
     /// Fails requests that have timed out, drops log entries from memory that all members have, and stops the member if a
     /// worker hangs that must not.
-    async fn sweep<E: Environment>(self, raft: Arc<RaftMember<E>>, watchdog: Arc<Watchdog>) {
+    async fn sweep<E: Environment>(
+        self,
+        raft: Arc<RaftMember<E>>,
+        watchdog: Arc<Watchdog>,
+        reception: Reception,
+    ) {
         let Queues { proposals, reads, leases } = self;
         let timeout = raft.request_timeout();
+        let mut received = None;
         loop {
             // A longer interval is still shorter than the time limit of a request that arrives meanwhile.
             let is_idle =
@@ -112,6 +119,10 @@ impl Queues {
             reads.sweep(timeout);
             leases.sweep(timeout, raft.leadership.lease_error());
             raft.evict_replicated();
+            // A snapshot is indexed in one step, which may take minutes.
+            if std::mem::replace(&mut received, reception.progress()) != received {
+                watchdog.record_progress(CHECKPOINT_WORKER);
+            }
             if let Some(hung) = watchdog.check(raft.settings.step_time_max) {
                 raft.stop.fail(hung);
             }

@@ -153,7 +153,7 @@ fn config(settings: &Settings) -> Config {
         // entries again.
         allow_log_reversion: Some(true),
         quorum_loss_probe_interval: Some(2 * election + heartbeat),
-        // Snapshot transfers here time out for lack of progress; Raft's timeout would end even a good one.
+        // openraft only passes this on to the network layer, which judges a snapshot by its progress instead.
         install_snapshot_timeout: 24 * 60 * 60 * 1000,
         max_payload_entries: 4096,
         snapshot_policy: SnapshotPolicy::Never,

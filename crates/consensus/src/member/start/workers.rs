@@ -7,7 +7,8 @@ use kvorum_mvcc::Maintainer;
 
 use super::startup_workers::StartupWorkers;
 use crate::environment::{
-    CommandTimer, Environment, FatalError, LOG_WRITER, Notifier, OnHang, Step, Worker, Workers,
+    CHECKPOINT_WORKER, CommandTimer, Environment, FatalError, LOG_WRITER, Notifier, OnHang, Step,
+    Worker, Workers,
 };
 use crate::member::background::clients::Clients;
 use crate::member::background::store_step::StoreStep;
@@ -51,7 +52,9 @@ pub(super) fn build_workers<E: Environment>(
     ];
     let reclaimer = Reclaimer::new(schedule.clone(), applier.clone(), raft.reader.store().clone());
     let step = startup.checkpointer.map(|it| steps.checkpointer(it, reclaimer));
-    all.extend(step.map(|it| worker("kv-checkpoint", &notifiers.checkpointer, OnHang::Report, it)));
+    all.extend(
+        step.map(|it| worker(CHECKPOINT_WORKER, &notifiers.checkpointer, OnHang::Report, it)),
+    );
     notifiers.notify_all();
     Workers { all }
 }
