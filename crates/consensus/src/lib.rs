@@ -80,7 +80,7 @@
 //! 1. The leader encodes the checkpoint as a stream of chunks: only the changes, if the follower has an earlier state.
 //!    A broken transfer resumes where it stopped.
 //! 2. The follower writes its own segments and manifest, and waits until openraft has nothing left to sync or apply.
-//! 3. It replaces its state, and replication resumes after the snapshot's position.
+//! 3. It replaces its state, and replication resumes after the snapshot's position. The leader has retained the log from there.
 //!
 //! A starting member that cannot rebuild its state from its checkpoints and its log fetches a snapshot from any peer.
 //!

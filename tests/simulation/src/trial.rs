@@ -242,7 +242,9 @@ async fn slow_follower(world: &World) {
     world.set_slow(slow, SLOW);
     keep_writing(world, Some(slow), |world| {
         let (profile, Some(leader)) = (world.profile(), world.leader()) else { return };
-        let bytes_max = profile.catchup_bytes + 10 * profile.wal.segment_bytes + LOG_BYTES;
+        // The limit for a follower that catches up by a snapshot includes the size of the store.
+        let store_bytes = world.member(leader).map_or(0, |it| it.reader().in_use_bytes());
+        let bytes_max = profile.catchup_bytes + store_bytes + 10 * profile.wal.segment_bytes + LOG_BYTES;
         let bytes = world.log_bytes(leader);
         if bytes > bytes_max {
             world.note_wrong(format_args!(

@@ -70,7 +70,7 @@ pub struct Settings {
     pub catchup_entries: u64,
     /// The most bytes of those entries, counted back from the last checkpoint but one. The log after that checkpoint is
     /// kept in any case: it is needed if the newest checkpoint is damaged. Only a leader with a follower that needs them
-    /// keeps more than a sixteenth of these bytes.
+    /// keeps more than a sixteenth of these bytes. For a member that catches up by a snapshot, the size of the store is added.
     pub catchup_bytes: u64,
     /// The least number of bytes of log between two checkpoints.
     pub checkpoint_bytes: u64,

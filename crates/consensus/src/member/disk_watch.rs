@@ -162,7 +162,9 @@ impl DiskWatch {
             log_change(is_full, check);
         }
         member.set_disk_full(is_full);
-        let Some(near) = check.filter(|check| lacks_space || check.is_near()) else {
+        let near = check.filter(|check| lacks_space || check.is_near());
+        member.inner.snapshots.retention.set_disk_near_limit(near.is_some());
+        let Some(near) = near else {
             self.freed_at = None;
             member.free_space(None).await;
             return INTERVAL;

@@ -173,7 +173,7 @@ impl<E: Environment> Snapshots<E> {
             refuse(&mut tx, format!("no snapshot at index {} or later", request.index_min)).await;
             return Ok(());
         };
-        let source = Source { transfers: &self.transfers, applier: &self.applier, info };
+        let source = Source::new(to, info, &self.transfers, &self.applier);
         let transfer = self.transfers.begin(to, Direction::Sent);
         snapshot_send::transfer::<E::Runtime>(tx, rx, source, None).await?;
         transfer.succeed();

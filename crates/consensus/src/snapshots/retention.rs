@@ -20,6 +20,14 @@
 //!
 //! Nothing is kept for a lagging observer, nor for any lagging follower while the disk is full: they are sent a snapshot.
 //!
+//! # Catch-ups
+//!
+//! A snapshot is of no use if the entries after it are purged while it is installed: the member would need the next one. So the
+//! log is retained for each member that is sent a snapshot, observers included, until it keeps up. That log grows with the
+//! time that the snapshot takes, and so with the store. Its limit is therefore the size of the store, on top of the bytes for
+//! lagging followers: a member that takes a snapshot faster than clients write stays within it. The log is given up as soon as
+//! the disk nears its limit, since a full disk would cost the leadership.
+//!
 //! # Holes
 //!
 //! If an installed snapshot ends beyond the end of the log, the log begins anew behind it, with a hole towards all
@@ -38,7 +46,7 @@ use parking_lot::Mutex;
 
 use super::Snapshots;
 use crate::environment::{Environment, Settings};
-use crate::storage::{Transfers, snapshot_receive};
+use crate::storage::{Replay, Transfers, snapshot_receive};
 
 /// While no follower needs more, the bytes kept for lagging followers are divided by this number.
 const UNNEEDED_PART: u64 = 16;
@@ -58,6 +66,8 @@ pub(crate) struct Retention {
     has_lagging_follower: Arc<AtomicBool>,
     /// True while the disk has no space for entries kept for followers.
     is_disk_nearly_full: Arc<AtomicBool>,
+    /// True while the disk nears its limit, and has no space for entries retained for catch-ups.
+    is_disk_near_limit: Arc<AtomicBool>,
     /// No entry up to this index is kept for followers, because it is to be erased.
     erased_index: Arc<Mutex<Option<u64>>>,
     /// The state when a checkpoint was last requested to free space.
@@ -82,6 +92,7 @@ impl Retention {
             bytes_max,
             has_lagging_follower: Arc::default(),
             is_disk_nearly_full: transfers.is_disk_nearly_full.clone(),
+            is_disk_near_limit: Arc::default(),
             erased_index: Arc::default(),
             asked_at: Arc::default(),
         }
@@ -90,6 +101,11 @@ impl Retention {
     /// Sets whether the disk lacks space for entries kept for followers.
     pub(crate) fn set_disk_nearly_full(&self, is_disk_nearly_full: bool) {
         self.is_disk_nearly_full.store(is_disk_nearly_full, Ordering::Relaxed);
+    }
+
+    /// Sets whether the disk lacks space for entries retained for catch-ups.
+    pub(crate) fn set_disk_near_limit(&self, is_near_limit: bool) {
+        self.is_disk_near_limit.store(is_near_limit, Ordering::Relaxed);
     }
 
     /// Keeps no entry up to this index for followers.
@@ -152,6 +168,16 @@ impl Retention {
         }
     }
 
+    /// The last index that may be purged although a catch-up needs it, beside a store of `store_bytes`.
+    fn last_index_not_retained(&self, store_bytes: u64) -> Option<u64> {
+        if self.is_disk_nearly_full() || self.is_disk_near_limit.load(Ordering::Relaxed) {
+            return self.last_index_to_purge();
+        }
+        let fallback = self.checkpoints.fallback()?.position.index;
+        let bytes_max = self.bytes_max.saturating_add(store_bytes);
+        self.last_index_over(bytes_max, fallback).max(*self.erased_index.lock())
+    }
+
     /// Records whether any follower lags, from the matched indexes that this leader has.
     fn note_followers(&self, matched: impl IntoIterator<Item = Option<u64>>) {
         let fallback = self.checkpoints.fallback().map(|fallback| fallback.position.index);
@@ -206,20 +232,44 @@ impl<E: Environment> Snapshots<E> {
         let followers = matched.filter(|(id, _)| !self.raft.is_observer(*id));
         self.retention.note_followers(followers.map(|(_, matched)| matched));
         let Some(index) = self.retention.last_index_to_purge() else { return true };
-        let is_running = self.raft.openraft.trigger().purge_log(index).await.is_ok();
-        self.end_lagging_streams();
+        let not_retained = self.retention.last_index_not_retained(self.raft.reader.in_use_bytes());
+        let lost_index = not_retained.max(self.raft.purged_index());
+        let index_max =
+            self.transfers.catch_ups.last_unneeded_index(lost_index).unwrap_or(u64::MAX);
+        let is_running = self.raft.openraft.trigger().purge_log(index.min(index_max)).await.is_ok();
+        self.end_lagging_streams(index_max);
         is_running
     }
 
+    /// Follows the members that replay the log after a snapshot until they keep up, and then purges what was retained for them.
+    pub(crate) async fn purge_after_catch_ups(self: Arc<Self>) {
+        let Snapshots { raft, transfers, .. } = &*self;
+        let replay_of = |id| {
+            let is_behind =
+                raft.leads() && raft.has_member(id) && !raft.keeps_up(id, raft.election_timeout());
+            let matched_index = raft.matched(id).map_or(0, |matched| matched.index);
+            is_behind.then(|| Replay { matched_index, last_index: raft.last_index() })
+        };
+        loop {
+            transfers.catch_ups.transfer_ended().await;
+            while transfers.catch_ups.update_replays(replay_of) {
+                E::sleep(raft.heartbeat_interval()).await;
+            }
+            if !self.purge().await {
+                return;
+            }
+        }
+    }
+
     /// Ends the append streams of followers that lag so far behind that the log would grow without end for them: they are
-    /// alive, but slower than the writes. Raft sends them a snapshot instead.
-    fn end_lagging_streams(&self) {
+    /// alive, but slower than the writes. Raft sends them a snapshot instead. The entries after `index_max` stay in any case.
+    fn end_lagging_streams(&self, index_max: u64) {
         let not_waited_for = self.retention.last_index_not_waited_for();
         let limit = self.retention.purge_limit();
         for (id, matched) in self.raft.matched_by_others() {
             // Observers are never waited for. Other followers are, up to the byte limit.
             let last = if self.raft.is_observer(id) { limit } else { not_waited_for };
-            let Some((matched, last)) = matched.zip(last) else { continue };
+            let Some((matched, last)) = matched.zip(last.min(Some(index_max))) else { continue };
             if matched < last && self.raft.peers.get(id).drop_entries_up_to(last) {
                 tracing::info!(
                     follower = %id,
@@ -246,7 +296,7 @@ impl<E: Environment> Snapshots<E> {
     }
 
     /// Writes a checkpoint if there is anything new, or if that frees a segment, so that the log before it can be purged.
-    /// Entries kept for followers stay.
+    /// Entries kept for lagging followers stay.
     pub(crate) fn shorten_log(&self, available_bytes: u64) {
         let written = self.schedule.latest().map(|info| info.position);
         let helps = |applied: &Position| {

@@ -21,6 +21,7 @@ use kvorum_wal::Log;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, oneshot};
 
+use super::catch_ups::CatchUps;
 use super::reception::Reception;
 use crate::environment::{
     Clock, Direction, FatalError, Notifier, Observers, RepeatLimit, SnapshotTransfer, Step, Stop,
@@ -64,6 +65,7 @@ pub(crate) struct Transfers {
     pub(crate) sent: Arc<Mutex<SnapshotTraffic>>,
     pub(crate) observers: Arc<Observers>,
     pub(crate) reception: Reception,
+    pub(crate) catch_ups: Arc<CatchUps>,
 }
 
 impl Transfers {
@@ -268,6 +270,7 @@ pub(crate) fn new(
         checkpoints,
         jobs: jobs_tx,
         notifier,
+        catch_ups: Arc::new(CatchUps::new(clock.clone())),
         reception: Reception::new(clock.clone()),
         clock,
         warnings,

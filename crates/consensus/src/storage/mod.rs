@@ -4,6 +4,7 @@ mod applier;
 pub(crate) mod backup;
 mod backup_throttle;
 pub(crate) mod budget;
+mod catch_ups;
 pub(crate) mod checkpoints;
 pub(crate) mod cost;
 mod counters;
@@ -21,6 +22,7 @@ pub(crate) use self::applier::{
 pub(crate) use self::backup::Backups;
 pub use self::backup::{Backup, BackupError, BackupFormat, BackupOptions};
 pub(crate) use self::budget::Budget;
+pub(crate) use self::catch_ups::Replay;
 pub(crate) use self::checkpoints::{Checkpointer, Schedule, SnapshotData, Transfers};
 pub use self::counters::ApplyStats;
 pub use self::min_rate::MinRate;

@@ -26,9 +26,11 @@ use kvorum_machine::{CheckpointError, CheckpointInfo, CheckpointReader};
 use kvorum_policy::catch_up::progress;
 use kvorum_proto::peer::message::Body;
 use kvorum_proto::peer::{self, CatchUpStage};
+use kvorum_types::MemberId;
 use parking_lot::Mutex;
 
 use super::applier::ApplierHandle;
+use super::catch_ups::Offer;
 use super::checkpoints::Transfers;
 use super::snapshot_rate::ReceiverRate;
 use crate::environment::{MESSAGE_BYTES_MAX, PipeRx, PipeTx, Runtime};
@@ -49,13 +51,25 @@ type Opened = (peer::SnapshotHeader, Arc<Mutex<CheckpointReader>>);
 
 /// A checkpoint to send.
 pub(crate) struct Source<'a> {
-    pub(crate) transfers: &'a Transfers,
+    transfers: &'a Transfers,
     /// The applier, which is asked for a new checkpoint if the manifest of this one is damaged.
-    pub(crate) applier: &'a ApplierHandle,
-    pub(crate) info: CheckpointInfo,
+    applier: &'a ApplierHandle,
+    info: CheckpointInfo,
+    offer: Offer<'a>,
 }
 
-impl Source<'_> {
+impl<'a> Source<'a> {
+    /// Begins the catch-up of a member: from now on, the log after the checkpoint is retained.
+    pub(crate) fn new(
+        to: MemberId,
+        info: CheckpointInfo,
+        transfers: &'a Transfers,
+        applier: &'a ApplierHandle,
+    ) -> Source<'a> {
+        let offer = transfers.catch_ups.offer(to, info.position.index);
+        Source { transfers, applier, info, offer }
+    }
+
     /// Begins the snapshot, with only the changes after `since` if that is possible.
     async fn open(&self, since: Option<i64>, vote: Option<&Vote>) -> io::Result<Opened> {
         let checkpoints = self.transfers.checkpoints.clone();
@@ -129,11 +143,13 @@ pub(crate) async fn transfer<R: Runtime>(
         send_chunks::<R>(&mut tx, &mut rx, &source, (bytes, reader), ack).await?;
     // The reader is gone, so the installation keeps no segment of this member.
     while !ack.installed {
+        source.offer.record(ack.progress.unwrap_or(progress(CatchUpStage::Index, 0, 0)));
         if let Some(progress) = ack.progress {
             rate.check(progress, source.transfers.clock.now())?;
         }
         ack = receive_ack::<R>(&mut rx).await?;
     }
+    source.offer.begin_replay();
     Ok(ack)
 }
 
@@ -158,6 +174,7 @@ async fn send_chunks<R: Runtime>(
     let mut number = ack.next_number.min(chunk_count);
     rate = ReceiverRate::new(stored(number), clock.now());
     while wants_chunk(&ack) {
+        source.offer.record(stored(ack.next_number));
         if source.transfers.should_drop(&source.info) {
             return Err(io::Error::other("the disk is full, and a newer snapshot replaces this"));
         }

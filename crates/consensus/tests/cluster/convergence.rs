@@ -9,7 +9,7 @@ use kvorum_disk::{FaultyDisk, Op, OpKind};
 use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
 
-use crate::harness::files::is_write_to;
+use crate::harness::files::{is_write_to, used_bytes};
 use crate::harness::{Cluster, Gate, Node, Plan, block_until, eventually, now, simulate, sleep};
 use crate::snapshots::{count_snapshots, write_past_a_checkpoint};
 
@@ -210,5 +210,96 @@ fn an_installation_outlasts_its_connection() {
         eventually("the snapshot", || scene.has_snapshot()).await;
         scene.cluster.network.clear_filter();
         scene.finish().await;
+    });
+}
+
+impl Scene {
+    /// Starts the follower, lets it install a snapshot while the log grows, and loses the appends after that.
+    async fn block_replay(&mut self) {
+        let gate = self.block_installation().await;
+        grow_log(self.leader(), 512 << 10).await;
+        let behind = self.behind;
+        let network = &self.cluster.network;
+        let loss =
+            network.set_filter(move |_, to, channel, _| (to, channel) != (behind, Channel::Append));
+        gate.open();
+        loss.happened().await;
+    }
+}
+
+/// Regression test: the entries after a snapshot were purged while it was installed, so a busy cluster sent one after the other.
+#[test]
+fn the_log_is_retained_for_a_snapshot_in_flight() {
+    simulate(|| async {
+        let plan =
+            Plan { adjust: |settings| settings.catchup_bytes = 64 << 10, ..Plan::small_log(3) };
+        let mut scene = Scene::new(plan, 0).await;
+        let gate = scene.block_installation().await;
+        // This is far more than `catchup_bytes`, but the limit grows with the store.
+        scene.leader().put_noise("meanwhile", 100, 10_000).await;
+        let last_index = scene.leader().member.status().last_index;
+        sleep(SECOND).await;
+        gate.open();
+        let leader = &scene.leader().member;
+        let is_released = || leader.status().purged_index.map(|index| index + 30) > last_index;
+        eventually("a purge after the catch-up", is_released).await;
+        assert_eq!(scene.finish().await, 1);
+    });
+}
+
+/// The follower's stream breaks while it replays the log, so Raft itself no longer protects the entries.
+#[test]
+fn the_log_is_retained_until_the_follower_keeps_up() {
+    simulate(|| async {
+        let mut scene = Scene::new(Plan::small_log(3), 0).await;
+        scene.block_replay().await;
+        grow_log(scene.leader(), 1 << 20).await;
+        scene.cluster.network.clear_filter();
+        assert_eq!(scene.finish().await, 1);
+    });
+}
+
+/// Blocks an installation while the log grows by 4 MiB, and checks that the leader has stopped retaining it.
+async fn assert_log_is_released(mut scene: Scene) {
+    let gate = scene.block_installation().await;
+    let last_index = scene.leader().member.status().last_index;
+    grow_log(scene.leader(), 4 << 20).await;
+    let status = scene.leader().member.status();
+    assert!(status.is_leader && status.purged_index > last_index, "{status:?}");
+    gate.open();
+    assert_eq!(scene.finish().await, 2);
+}
+
+#[test]
+fn the_log_is_retained_only_up_to_its_limit() {
+    simulate(|| async {
+        let plan =
+            Plan { adjust: |settings| settings.catchup_bytes = 1 << 20, ..Plan::small_log(3) };
+        assert_log_is_released(Scene::new(plan, 0).await).await;
+    });
+}
+
+/// A full disk would move the leadership away.
+#[test]
+fn the_log_is_released_before_the_disk_is_full() {
+    simulate(|| async {
+        let scene = Scene::new(Plan { reserve_bytes: 512 << 10, ..Plan::small_log(3) }, 0).await;
+        let disk = &scene.leader().disk;
+        disk.set_capacity(Some(used_bytes(disk) + (3 << 20)));
+        assert_log_is_released(scene).await;
+    });
+}
+
+#[test]
+fn the_log_is_released_when_the_follower_stops_fetching_it() {
+    simulate(|| async {
+        let mut scene = Scene::new(Plan::small_log(3), 0).await;
+        let last_index = scene.leader().member.status().last_index;
+        scene.block_replay().await;
+        assert!(scene.leader().member.status().purged_index <= last_index, "it may go on");
+        sleep(70 * SECOND).await;
+        assert!(scene.leader().member.status().purged_index > last_index);
+        scene.cluster.network.clear_filter();
+        assert_eq!(scene.finish().await, 2);
     });
 }

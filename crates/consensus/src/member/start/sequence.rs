@@ -127,6 +127,7 @@ fn run<E: Environment>(
         raft.spawn(check.admit_restart(old_urls, outdated, snapshots.transfers.clone()));
     }
     raft.spawn(snapshots.clone().purge_after_checkpoints());
+    raft.spawn(snapshots.clone().purge_after_catch_ups());
     if budget.reserve_bytes > 0 {
         raft.spawn(snapshots.clone().replace_when_stuck());
     }

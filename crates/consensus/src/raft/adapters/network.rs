@@ -247,11 +247,11 @@ impl<R: Runtime, T: Transport> NetSnapshot<TypeConfig<R>> for Network<T> {
         let NetworkFactory { peers, transfers, applier, .. } = &*link.factory;
         let sending = async {
             let transfer = transfers.begin(link.to, Direction::Sent);
-            let (tx, rx) = peers.dialer.connect::<R>(link.to, Channel::Snapshot).await?;
             let SnapshotData::Own(info) = snapshot.snapshot else {
                 return Err(io::Error::other("a received snapshot is not sent to others"));
             };
-            let source = Source { transfers, applier, info };
+            let source = Source::new(link.to, info, transfers, applier);
+            let (tx, rx) = peers.dialer.connect::<R>(link.to, Channel::Snapshot).await?;
             let ack = snapshot_send::transfer::<R>(tx, rx, source, Some(&vote)).await?;
             let vote = codec::vote_from_wire(ack.vote).map_err(io::Error::other)?;
             transfer.succeed();
