@@ -12,7 +12,7 @@ use kvorum_metrics::Histogram;
 use kvorum_peer::ask_report;
 use kvorum_policy::hashes::{SELF_CHECK_INTERVAL, SelfCheck};
 use kvorum_proto::admin::{ActivityResponse, ClientActivity};
-use kvorum_proto::peer::{ClusterView, LeaseCount, Report, ReportRequest};
+use kvorum_proto::peer::{CatchUp, ClusterView, LeaseCount, Report, ReportRequest};
 use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
@@ -80,6 +80,10 @@ impl Doctor {
 
     pub(crate) fn report(&self) -> Report {
         self.complete(self.sources.member.report())
+    }
+
+    pub(crate) fn catch_ups(&self) -> Vec<CatchUp> {
+        self.sources.member.catch_ups()
     }
 
     /// Adds the server's fields to a report of the consensus member.

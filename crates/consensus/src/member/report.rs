@@ -15,8 +15,8 @@ use kvorum_machine::{self as machine, Alarm, AlarmKind};
 use kvorum_mvcc::{Read, View};
 use kvorum_policy::membership::tls_switch::TlsMode;
 use kvorum_proto::peer::{
-    self, ClusterView, ExpiredLeases, MemberView, PrefixLimit, PrefixQuota, Progress, RaftState,
-    Report, VoterSet,
+    self, CatchUp, ClusterView, ExpiredLeases, MemberView, PrefixLimit, PrefixQuota, Progress,
+    RaftState, Report, VoterSet,
 };
 use kvorum_types::{KeyRange, MemberId, UsageCounter};
 
@@ -87,6 +87,17 @@ impl<E: Environment> Member<E> {
             progress = Progress::NoLeader;
         }
         Report { raft: Some(self.raft_state(progress, &reachable)), ..self.report() }
+    }
+
+    /// The catch-ups by a snapshot that this member takes part in: its own, and those that it serves.
+    #[doc(hidden)]
+    pub fn catch_ups(&self) -> Vec<CatchUp> {
+        let Components { raft, snapshots, .. } = &*self.inner;
+        let mut all = snapshots.transfers.catch_ups.to_proto();
+        all.extend(
+            snapshots.transfers.reception.tracker().map(|it| it.to_proto(raft.id, raft.now())),
+        );
+        all
     }
 
     /// The members, to be asked for their reports. Before the first entry is applied they come from the settings, and from the

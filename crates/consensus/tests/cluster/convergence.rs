@@ -6,11 +6,14 @@ use std::time::Duration;
 
 use kvorum_consensus::Channel;
 use kvorum_disk::{FaultyDisk, Op, OpKind};
+use kvorum_policy::doctor::Step;
+use kvorum_proto::peer::CatchUpStage;
 use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
 
 use crate::harness::files::{is_write_to, used_bytes};
 use crate::harness::{Cluster, Gate, Node, Plan, block_until, eventually, now, simulate, sleep};
+use crate::slow_links::examine;
 use crate::snapshots::{count_snapshots, write_past_a_checkpoint};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -301,5 +304,39 @@ fn the_log_is_released_when_the_follower_stops_fetching_it() {
         assert!(scene.leader().member.status().purged_index > last_index);
         scene.cluster.network.clear_filter();
         assert_eq!(scene.finish().await, 2);
+    });
+}
+
+#[test]
+fn both_members_and_the_doctor_show_the_progress_of_an_installation() {
+    simulate(|| async {
+        let mut scene = Scene::new(small_segments(), 100).await;
+        scene.slow_down_indexing(SECOND).await;
+        sleep(20 * SECOND).await;
+        let mut ends_at = Vec::new();
+        for id in [scene.leader, scene.behind] {
+            let [catch_up] = scene.cluster.node(id).member.catch_ups()[..] else {
+                panic!("{id} knows no single catch-up")
+            };
+            let stage = catch_up.progress.map(|progress| progress.stage());
+            assert_eq!((catch_up.member_id, stage), (scene.behind.0, Some(CatchUpStage::Index)));
+            ends_at.push(now().as_secs() + catch_up.seconds_left.expect("an estimate"));
+        }
+        let findings = examine(&scene.cluster).await;
+        assert!(findings.iter().any(|it| it.evidence.contains("it has indexed")), "{findings:?}");
+        let is_wrong = |step: &Step| matches!(step, Step::Connect(_) | Step::Restart(_));
+        assert!(!findings.iter().flat_map(|it| &it.remedy).any(is_wrong), "{findings:?}");
+        while !scene.has_snapshot() {
+            sleep(SECOND).await;
+        }
+        assert!(
+            ends_at.iter().all(|end| end.abs_diff(now().as_secs()) < 15),
+            "{ends_at:?} at {:?}",
+            now()
+        );
+        scene.disk.clear_hook();
+        let has_none = |node: &Node| node.member.catch_ups().is_empty();
+        eventually("the end of the catch-up", || scene.cluster.nodes.iter().all(has_none)).await;
+        scene.finish().await;
     });
 }

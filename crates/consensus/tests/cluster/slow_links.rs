@@ -436,14 +436,15 @@ fn the_first_backup_at_a_far_follower_of_a_new_leader_is_linearizable() {
 }
 
 /// The doctor's findings, from the reports of all members.
-async fn examine(cluster: &Cluster) -> Vec<Finding> {
+pub async fn examine(cluster: &Cluster) -> Vec<Finding> {
     let asked = &cluster.nodes[0].member;
     let reports = asked.known_members().into_iter().map(async |member| {
         let report = cluster.node(member.id).member.checked_report().await;
         (member, Some(report))
     });
     let view = asked.cluster_view(join_all(reports).await, &[]);
-    diagnose(&[Answer { endpoint: "asked".to_owned(), reply: Reply::View(view) }]).findings
+    let catch_ups = cluster.nodes.iter().flat_map(|node| node.member.catch_ups()).collect();
+    diagnose(&[Answer { catch_ups, ..Answer::new("asked", Reply::View(view)) }]).findings
 }
 
 /// Regression test: the doctor advised to restart a new leader that was still connecting to its followers. An operator who

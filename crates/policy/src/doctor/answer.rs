@@ -1,6 +1,6 @@
 //! The input of a diagnosis.
 
-use kvorum_proto::peer::{ClusterView, Report};
+use kvorum_proto::peer::{CatchUp, ClusterView, Report};
 
 /// The result of asking one endpoint.
 #[derive(Clone, Debug)]
@@ -9,6 +9,8 @@ pub struct Answer {
     pub endpoint: String,
     /// Its reply.
     pub reply: Reply,
+    /// The catch-ups that its member takes part in. Members before version 0.5.0 report none.
+    pub catch_ups: Vec<CatchUp>,
 }
 
 /// The reply of an endpoint.
@@ -37,6 +39,11 @@ pub enum Reply {
 }
 
 impl Answer {
+    /// An answer without catch-ups.
+    pub fn new(endpoint: impl Into<String>, reply: Reply) -> Answer {
+        Answer { endpoint: endpoint.into(), reply, catch_ups: Vec::new() }
+    }
+
     /// The view of a member that runs.
     pub fn view(&self) -> Option<&ClusterView> {
         if let Reply::View(view) = &self.reply { Some(view) } else { None }

@@ -69,6 +69,10 @@ impl Member {
         self.raft().is_some_and(|raft| raft.is_disk_full)
     }
 
+    pub(crate) fn cannot_store_snapshot(&self) -> bool {
+        self.raft().is_some_and(|raft| raft.cannot_store_snapshot)
+    }
+
     /// True if it has learnt of its leader so recently that replication may not have begun.
     pub(crate) fn has_new_leader(&self) -> bool {
         self.raft().is_some_and(|raft| raft.has_new_leader)

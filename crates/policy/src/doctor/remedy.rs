@@ -30,6 +30,8 @@ pub enum Step {
     FreeSpace(Vec<Target>),
     /// Repair the way from these members to the witness's location.
     CheckWitness(Vec<Target>),
+    /// Leave these members running until they have installed their snapshots.
+    AwaitSnapshot(Vec<Target>),
     /// Give up a member's disk, and have a new member take its place.
     Replace {
         /// The member.
@@ -66,6 +68,7 @@ impl Step {
             Step::Restart(_) => "restart",
             Step::FreeSpace(_) => "free-space",
             Step::CheckWitness(_) => "check-witness",
+            Step::AwaitSnapshot(_) => "await-snapshot",
             Step::Replace { only_if_lost: true, .. } => "replace-if-lost",
             Step::Replace { only_if_lost: false, .. } => "replace",
             Step::AddVoters { .. } => "add-voters",
@@ -81,7 +84,8 @@ impl Step {
             | Step::Connect(all)
             | Step::Restart(all)
             | Step::FreeSpace(all)
-            | Step::CheckWitness(all) => all,
+            | Step::CheckWitness(all)
+            | Step::AwaitSnapshot(all) => all,
             Step::Replace { member, .. } => std::slice::from_ref(member),
             Step::AddVoters { .. } | Step::SetQuota { .. } | Step::Manual(_) => &[],
         }
@@ -103,6 +107,9 @@ impl fmt::Display for Step {
                 f,
                 "check the --witness-url of {names}, its credentials, and the network to it"
             ),
+            Step::AwaitSnapshot(_) => {
+                write!(f, "wait for {names} to catch up: a restart would begin the snapshot again")
+            }
             Step::Replace { member, is_learner, only_if_lost, has_autopilot } => {
                 let role = if *is_learner { " as a --learner" } else { "" };
                 if *only_if_lost {

@@ -85,7 +85,9 @@ impl World {
     /// The answers of all machines that give one.
     pub(super) async fn survey(&self) -> Vec<Answer> {
         let ask = async |id: MachineId| {
-            Some(Answer { endpoint: id.to_string(), reply: self.ask_view(id).await? })
+            let reply = self.ask_view(id).await?;
+            let catch_ups = self.member(id).map(|member| member.catch_ups()).unwrap_or_default();
+            Some(Answer { endpoint: id.to_string(), reply, catch_ups })
         };
         join_all(self.machines().into_iter().map(ask)).await.into_iter().flatten().collect()
     }

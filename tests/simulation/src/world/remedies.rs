@@ -91,7 +91,7 @@ impl World {
             }
             Step::AddVoters { has_autopilot } => self.add_voter(*has_autopilot).await,
             Step::SetQuota { prefix, limits } => self.set_quota(prefix.clone(), limits).await,
-            Step::Manual(_) => {}
+            Step::AwaitSnapshot(_) | Step::Manual(_) => {}
         }
     }
 

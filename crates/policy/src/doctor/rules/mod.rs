@@ -2,6 +2,7 @@
 
 pub(crate) mod backups;
 pub(crate) mod capacity;
+mod catch_up;
 pub(crate) mod deployment;
 pub(crate) mod endpoints;
 pub(crate) mod members;

@@ -2,6 +2,7 @@
 
 use kvorum_proto::admin::Severity::{Critical, Warning};
 
+use super::catch_up;
 use crate::doctor::facts::Facts;
 use crate::doctor::finding::{Findings, critical_if};
 use crate::doctor::member::{Member, State};
@@ -18,6 +19,7 @@ const AWAIT_NEW_LEADER: &str = "replication may still be starting after an elect
 pub(crate) fn check(facts: &Facts, findings: &mut Findings) {
     for member in &facts.members {
         match &member.state {
+            _ if awaits_snapshot(facts, member) => catching_up(facts, member, findings),
             State::Serving => check_links(facts, member, findings),
             State::Unchecked if member.report().is_none() => no_report(member, findings),
             State::Unchecked if lag(facts, member) < Some(BEHIND_ENTRIES) => {}
@@ -45,11 +47,16 @@ pub(super) fn recovery<'a>(
     let mut to_start = Vec::new();
     let mut to_free = Vec::new();
     let mut to_connect = Vec::new();
+    let mut to_leave_running = Vec::new();
     let mut suspects = Vec::new();
     for member in members {
         let target = Target::from(member);
         match member.state {
             State::Split => continue,
+            _ if awaits_snapshot(facts, member) => {
+                to_leave_running.push(target);
+                continue;
+            }
             State::Down => to_start.push(target.clone()),
             _ if member.is_disk_full() => to_free.push(target.clone()),
             State::NoLeader if is_disk_suspect(facts, member) => suspects.push(member),
@@ -57,7 +64,7 @@ pub(super) fn recovery<'a>(
             State::Stalled if !facts.commits() && facts.leader().is_none() => {}
             State::NoLeader | State::Waiting(_) | State::Unchecked => {}
             // A restart would begin the transfer anew.
-            _ if needs_snapshot(facts, member) && !cannot_store_snapshot(member) => {}
+            _ if needs_snapshot(facts, member) && !member.cannot_store_snapshot() => {}
             _ => suspects.push(member),
         }
         if member.state != State::NotSyncing {
@@ -71,6 +78,7 @@ pub(super) fn recovery<'a>(
         Step::Start(to_start),
         Step::FreeSpace(to_free),
         Step::Connect(to_connect),
+        Step::AwaitSnapshot(to_leave_running),
         Step::Restart(to_restart.into_iter().map(Target::from).collect()),
     ];
     let mut steps: Vec<Step> =
@@ -146,7 +154,7 @@ fn stopped(facts: &Facts, member: &Member, findings: &mut Findings) {
     let symptom = match member.state {
         State::NotSyncing => "its disk syncs nothing",
         _ if member.is_disk_full() => "its disk is full, and it applies nothing",
-        _ if needs_snapshot(facts, member) && cannot_store_snapshot(member) => {
+        _ if needs_snapshot(facts, member) && member.cannot_store_snapshot() => {
             "it cannot store the leader's snapshot, so its disk may have failed"
         }
         _ if needs_snapshot(facts, member) => {
@@ -164,8 +172,23 @@ fn stopped(facts: &Facts, member: &Member, findings: &mut Findings) {
     );
 }
 
+/// The member serves no client meanwhile, unless it still applies older entries.
+fn catching_up(facts: &Facts, member: &Member, findings: &mut Findings) {
+    let snapshot = catch_up::snapshot(facts, member);
+    let evidence = snapshot.as_ref().map_or_else(
+        || "applies nothing until it has the leader's snapshot; ask it or the leader for the progress".to_owned(),
+        catch_up::describe,
+    );
+    let mut remedy = recovery(facts, [member]);
+    remedy.extend(snapshot.as_ref().map(catch_up::speed_advice));
+    let severity = critical_if(member.state != State::Behind);
+    findings.add_steps(severity, "member-behind", Some(member), evidence, remedy);
+}
+
 fn behind(facts: &Facts, member: &Member, findings: &mut Findings) {
-    let evidence = format!("does not keep up{}", describe_lag(facts, member));
+    let symptom = catch_up::replay(facts, member)
+        .map_or_else(|| "does not keep up".to_owned(), |replay| catch_up::describe(&replay));
+    let evidence = format!("{symptom}{}", describe_lag(facts, member));
     let remedy = "if it does not catch up, check its network, its disk, its CPU and its log";
     findings.add(Warning, "member-behind", Some(member), evidence, remedy);
 }
@@ -218,8 +241,14 @@ fn is_disk_suspect(facts: &Facts, member: &Member) -> bool {
         || facts.leader().is_some_and(|leader| member.hears(leader) && leader.hears(member))
 }
 
-fn cannot_store_snapshot(member: &Member) -> bool {
-    member.raft().is_some_and(|raft| raft.cannot_store_snapshot)
+/// True for a member that is held up only by the time that its snapshot takes.
+fn awaits_snapshot(facts: &Facts, member: &Member) -> bool {
+    let is_likely = needs_snapshot(facts, member)
+        && !member.cannot_store_snapshot()
+        && catch_up::is_snapshot_likely(facts, member);
+    matches!(member.state, State::Behind | State::Stalled | State::NoLeader)
+        && facts.commits()
+        && (is_likely || catch_up::snapshot(facts, member).is_some())
 }
 
 fn needs_snapshot(facts: &Facts, member: &Member) -> bool {

@@ -112,7 +112,7 @@ fn with_autopilot_no_remedy_adds_or_removes_a_member() {
 #[test]
 fn endpoints_without_a_serving_member_are_named() {
     let beside = |view: ClusterView, reply| {
-        let other = Answer { endpoint: "other:2379".to_owned(), reply };
+        let other = Answer::new("other:2379", reply);
         summary(&diagnose(&[other, answer(&view)]))
     };
     let waiting = Reply::Waiting { name: "m2".to_owned(), reason: "it restores".to_owned() };
@@ -131,7 +131,7 @@ fn endpoints_without_a_serving_member_are_named() {
 #[test]
 fn a_newcomer_that_waits_beside_a_working_cluster_is_advised_to_check_its_network() {
     let reply = Reply::Waiting { name: "new".to_owned(), reason: "it waits to join".to_owned() };
-    let newcomer = Answer { endpoint: "new:2379".to_owned(), reply };
+    let newcomer = Answer::new("new:2379", reply);
     let remedies = remedies(&diagnose(&[newcomer, answer(&healthy(3))]));
     assert!(remedies.contains("check the network and the peer port of new"), "{remedies}");
 }
@@ -180,6 +180,7 @@ fn a_member_that_hears_the_leader_and_does_not_follow_has_its_disk_checked() {
 #[test]
 fn servers_without_a_view_count_by_their_status() {
     let status = |cluster_id, member_id| Answer {
+        catch_ups: Vec::new(),
         endpoint: "old:2379".to_owned(),
         reply: Reply::Status { cluster_id, member_id, has_leader: true },
     };
@@ -197,7 +198,7 @@ fn servers_without_a_view_count_by_their_status() {
 #[test]
 fn an_older_member_without_a_leader_is_cut_off() {
     let reply = Reply::Status { cluster_id: 0, member_id: 2, has_leader: false };
-    let answers = [answer(&side(3, &[0, 1])), Answer { endpoint: "old:2379".to_owned(), reply }];
+    let answers = [answer(&side(3, &[0, 1])), Answer::new("old:2379", reply)];
     assert_eq!(
         summary(&diagnose(&answers)),
         "Succeed: Critical no-tolerance; Critical member-cut-off;"

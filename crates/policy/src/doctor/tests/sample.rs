@@ -51,7 +51,7 @@ pub fn raft(view: &mut ClusterView, member: usize) -> &mut RaftState {
 }
 
 pub fn answer(view: &ClusterView) -> Answer {
-    Answer { endpoint: format!("m{}:2379", view.member_id), reply: Reply::View(view.clone()) }
+    Answer::new(format!("m{}:2379", view.member_id), Reply::View(view.clone()))
 }
 
 pub fn of(view: &ClusterView) -> Diagnosis {

@@ -1,4 +1,5 @@
-//! Asks every endpoint for its view of the cluster, and then the members that none of them has heard.
+//! Asks every endpoint for its view of the cluster, and then the members that none of them has heard. If a member lags,
+//! it also asks that one and the leader, since only they know the progress of a catch-up.
 
 use std::time::Duration;
 
@@ -8,8 +9,8 @@ use kvorum_client::admin::view_response::State;
 use kvorum_client::admin::{DetailsResponse, DiagnoseResponse, ViewResponse};
 use kvorum_client::retry::Class;
 use kvorum_client::{Client, Error, EtcdError, metrics};
-use kvorum_policy::doctor::{Answer, Diagnosis, Reply};
-use kvorum_proto::peer::MemberView;
+use kvorum_policy::doctor::{self, Answer, Diagnosis, Member, Reply};
+use kvorum_proto::peer::{CatchUps, MemberView};
 use prost::Message;
 use tonic::{Code, Status};
 
@@ -41,14 +42,23 @@ impl Survey {
             client.with_timeout(session.time_limit.unwrap_or(TIME_LIMIT).max(TIME_LIMIT_MIN));
         let mut survey = Survey { client, answers: Vec::new(), older: Vec::new() };
         let replies = join_all(session.endpoints.iter().map(|it| survey.ask_endpoint(it))).await;
-        for (endpoint, (reply, is_older)) in session.endpoints.iter().cloned().zip(replies) {
+        for (endpoint, (answer, is_older)) in session.endpoints.iter().cloned().zip(replies) {
             survey.older.extend(is_older.then(|| endpoint.clone()));
-            let reply = reply.unwrap_or_else(|error| Reply::Failed(explain(&error)));
-            survey.answers.push(Answer { endpoint, reply });
+            let failed = |error| Answer::new(endpoint, Reply::Failed(explain(&error)));
+            survey.answers.push(answer.unwrap_or_else(failed));
         }
-        let members = kvorum_policy::doctor::diagnose(&survey.answers).members;
-        let unheard = members.iter().filter(|member| asks_all || member.report().is_none());
-        let found = join_all(unheard.map(|member| survey.ask_member(&member.listed))).await;
+        let members = doctor::diagnose(&survey.answers).members;
+        let leader = members.iter().find(|it| it.report().is_some_and(|report| report.is_leader));
+        let lags = |member: &Member| leader.is_some_and(|leader| may_catch_up(member, leader));
+        let is_needed = |member: &&Member| match member.report() {
+            Some(report) if report.is_leader => asks_all || members.iter().any(lags),
+            Some(_) => asks_all || lags(member),
+            None => true,
+        };
+        let found = join_all(
+            members.iter().filter(is_needed).map(|member| survey.ask_member(&member.listed)),
+        )
+        .await;
         survey.answers.extend(found.into_iter().flatten());
         survey
     }
@@ -60,7 +70,7 @@ impl Survey {
             Reply::Waiting { .. } => self.older.is_empty(),
             Reply::Status { .. } | Reply::Failed(_) => false,
         };
-        self.answers.iter().any(counts).then(|| kvorum_policy::doctor::diagnose(&self.answers))
+        self.answers.iter().any(counts).then(|| doctor::diagnose(&self.answers))
     }
 
     /// The findings of a server of version 0.3.0, which judges by itself. One with a leader knows more than one without.
@@ -78,25 +88,27 @@ impl Survey {
         call(&self.client.at(endpoint)?, DETAILS).await
     }
 
-    /// The reply of an endpoint that was given, and true if that gives no view.
-    async fn ask_endpoint(&self, endpoint: &str) -> (Result<Reply, Error>, bool) {
+    /// The answer of an endpoint that was given, and true if that gives no view.
+    async fn ask_endpoint(&self, endpoint: &str) -> (Result<Answer, Error>, bool) {
         let client = match self.client.at(endpoint) {
             Ok(client) => client,
             Err(error) => return (Err(error), false),
         };
-        match ask_view(&client).await {
-            Err(error) if error.code() == Code::Unimplemented => (ask_status(&client).await, true),
-            reply => (reply, false),
+        match ask_view(&client, endpoint).await {
+            Err(error) if error.code() == Code::Unimplemented => {
+                (ask_status(&client).await.map(|reply| Answer::new(endpoint, reply)), true)
+            }
+            answer => (answer, false),
         }
     }
 
     /// Asks at an advertised URL. Credentials go there only once its metrics have shown the member's id.
-    async fn ask_url(&self, url: &str, member_id: u64) -> Option<Reply> {
+    async fn ask_url(&self, url: &str, member_id: u64) -> Option<Answer> {
         let client = self.client.at(url).ok()?;
-        match ask_view(&client.on_behalf_of(None).ok()?).await {
+        match ask_view(&client.on_behalf_of(None).ok()?, url).await {
             Err(error) if error.etcd() == Some(EtcdError::UserEmpty) => {}
             Err(error) if error.code() == Code::Unimplemented => {}
-            reply => return reply.ok(),
+            answer => return answer.ok(),
         }
         let page = metrics::fetch(&client, url).await.ok()?;
         page.sum("etcd_server_id", &[&format!("server_id=\"{member_id:x}\"")])?;
@@ -111,13 +123,12 @@ impl Survey {
         }
         let is_known = |cluster_id| views().any(|it| it.cluster_id == cluster_id);
         let ask = async |url: &String| {
-            let reply = self.ask_url(url, member.id).await.filter(|reply| match reply {
+            self.ask_url(url, member.id).await.filter(|answer| match &answer.reply {
                 Reply::View(view) => view.member_id == member.id && is_known(view.cluster_id),
                 Reply::Status { cluster_id, .. } => is_known(*cluster_id),
                 Reply::Waiting { name, .. } => *name == member.name,
                 Reply::Failed(_) => false,
-            });
-            Some(Answer { endpoint: url.clone(), reply: reply? })
+            })
         };
         let urls = member.client_urls.iter().filter(|url| {
             !self.answers.iter().any(|answer| answer.is_at(url)) && !self.client.would_drop_tls(url)
@@ -136,11 +147,21 @@ impl Survey {
     }
 }
 
-async fn ask_view(client: &Client) -> Result<Reply, Error> {
+/// True for a member that follows the log slowly, or needs entries that the leader has purged.
+fn may_catch_up(member: &Member, leader: &Member) -> bool {
+    let rafts = member.raft().zip(leader.raft());
+    member.state == doctor::State::Behind
+        || rafts.is_some_and(|(own, leader)| own.last_index < leader.purged_index)
+}
+
+async fn ask_view(client: &Client, endpoint: &str) -> Result<Answer, Error> {
     let ViewResponse { name, state } = call(client, VIEW).await?;
     match state.ok_or_else(|| Status::internal("the response is empty"))? {
-        State::View(view) => Ok(Reply::View(decode(view)?)),
-        State::Wait(reason) => Ok(Reply::Waiting { name, reason }),
+        State::View(view) => {
+            let CatchUps { members: catch_ups } = decode(view.clone())?;
+            Ok(Answer { catch_ups, ..Answer::new(endpoint, Reply::View(decode(view)?)) })
+        }
+        State::Wait(reason) => Ok(Answer::new(endpoint, Reply::Waiting { name, reason })),
     }
 }
 

@@ -10,7 +10,7 @@ use kvorum_proto::admin::{
     ActivityRequest, DetailsRequest, DetailsResponse, DiagnoseRequest, ViewRequest, ViewResponse,
 };
 use kvorum_proto::errors::EtcdError;
-use kvorum_proto::peer::ClusterView;
+use kvorum_proto::peer::{CatchUps, ClusterView};
 use prost::Message;
 
 use crate::api::errors::CallError;
@@ -25,12 +25,14 @@ pub(crate) async fn diagnose(call: Call<'_>) -> Result<Bytes, CallError> {
     let DiagnoseRequest {} = call.accept()?;
     let endpoint = call.context.config.name.clone();
     let reply = Reply::View(examine(call.context).await?);
-    frame(&kvorum_policy::doctor::diagnose(&[Answer { endpoint, reply }]).to_proto())
+    let catch_ups = call.context.telemetry.doctor.catch_ups();
+    frame(&kvorum_policy::doctor::diagnose(&[Answer { endpoint, reply, catch_ups }]).to_proto())
 }
 
 pub(crate) async fn view(call: Call<'_>) -> Result<Bytes, CallError> {
     let ViewRequest {} = call.accept()?;
-    let view = examine(call.context).await?.encode_to_vec();
+    let mut view = examine(call.context).await?.encode_to_vec();
+    view.extend(CatchUps { members: call.context.telemetry.doctor.catch_ups() }.encode_to_vec());
     let name = call.context.config.name.clone();
     frame(&ViewResponse { name, state: Some(State::View(view.into())) })
 }
