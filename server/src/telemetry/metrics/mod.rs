@@ -18,6 +18,7 @@ mod alarms;
 mod backups;
 mod calls;
 mod catalog;
+mod catch_ups;
 mod clients;
 mod damage;
 mod disk;

@@ -10,7 +10,7 @@ use kvorum_types::MemberId;
 use kvorum_watch::Hub;
 
 use super::sampled::Sampled;
-use super::{Metrics, alarms, damage, heap, member, peers, resources, witness};
+use super::{Metrics, alarms, catch_ups, damage, heap, member, peers, resources, witness};
 use crate::limits::memory::Memory;
 use crate::limits::space::Space;
 use crate::tasks::corruption::ChecksDone;
@@ -41,6 +41,8 @@ impl Samples {
         member::versions(page, member);
         member::raft(page, member, &sources.space);
         peers::sample(page, member, &mut self.peers);
+        let members = self.peers.iter().copied().chain([member.status().id]);
+        catch_ups::sample(page, members, &member.catch_ups());
         witness::sample(page, member);
         member::applied(page, member);
         member::store(page, member);
