@@ -6,7 +6,8 @@
 //! | the log and older manifests | [`kvorum_consensus::Member::erase_old_files`] |
 //! | the catalog's samples of the usage | [`UsageLog::erase_deleted_folders`] |
 //!
-//! An erasure that nobody has asked for keeps the tombstones since the one before, so increments of newer backups go on.
+//! An erasure that nobody has asked for keeps the tombstones since the one before, so increments of newer backups go on. It also
+//! waits for members that catch up by a snapshot, since it would purge the log that they need.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,6 +32,9 @@ const FREE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The most checks at which an erasure waits for an unreachable member, which would need a snapshot afterwards.
 const POSTPONEMENTS_MAX: u32 = 2;
 
+/// The longest time for which an erasure that nobody has asked for waits for catch-ups. Two erasures still fit into a week.
+const CATCH_UP_WAIT_MAX: Duration = Duration::from_secs(2 * 3600);
+
 /// The interval at which the member checks whether an erasure is due, and at which it looks at its clock, which may jump.
 const CHECK_INTERVAL: Duration = Duration::from_secs(3600);
 const LOOK_INTERVAL: Duration = Duration::from_secs(2);
@@ -52,6 +56,14 @@ struct Progress {
     /// Nothing is left of what the compaction at this revision has removed.
     erased_revision: i64,
     last: Option<Erasure>,
+}
+
+/// The result of an attempt that has not failed.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+enum Attempt {
+    Done,
+    /// A catch-up has begun meanwhile, so the log is left as it is.
+    Postponed,
 }
 
 /// The reason why an erasure is incomplete.
@@ -90,16 +102,45 @@ impl Eraser {
             member.status().leader.is_none()
                 || !member.is_stuck_for_space() && member.read_barrier().await.is_ok()
         };
-        let (erased, is_current) = tokio::join!(self.erase_up_to(i64::MAX), catch_up);
+        let (erased, is_current) = tokio::join!(self.erase_now(), catch_up);
         erased?;
         match is_current {
-            true if store.compact_revision() > compact_revision => self.erase_up_to(i64::MAX).await,
+            true if store.compact_revision() > compact_revision => self.erase_now().await,
             true => Ok(()),
             false => Err(ErasureError::Behind),
         }
     }
 
-    async fn erase_up_to(&self, tombstone_revision_max: i64) -> Result<(), ErasureError> {
+    async fn erase_now(&self) -> Result<(), ErasureError> {
+        self.erase_up_to(i64::MAX, Duration::ZERO).await.map(drop)
+    }
+
+    /// Waits without the lock, so that an operator's request is not held up.
+    async fn erase_after_catch_ups(&self, tombstone_revision_max: i64) -> Result<(), ErasureError> {
+        let waits_until = self.clock.now() + CATCH_UP_WAIT_MAX;
+        loop {
+            if self.must_wait(waits_until) {
+                info!("the erasure of deleted data waits for a member that catches up");
+            }
+            while self.must_wait(waits_until) {
+                sleep(LOOK_INTERVAL).await;
+            }
+            if self.erase_up_to(tombstone_revision_max, waits_until).await? == Attempt::Done {
+                return Ok(());
+            }
+        }
+    }
+
+    fn must_wait(&self, waits_until: Duration) -> bool {
+        self.clock.now() < waits_until && !self.member.catch_ups().is_empty()
+    }
+
+    /// Before the time `waits_until`, it leaves the log to a catch-up.
+    async fn erase_up_to(
+        &self,
+        tombstone_revision_max: i64,
+        waits_until: Duration,
+    ) -> Result<Attempt, ErasureError> {
         let mut progress = self.progress.lock().await;
         let store = self.member.reader().store();
         let compact_revision = store.compact_revision();
@@ -108,6 +149,9 @@ impl Eraser {
         self.defragment(tombstone_revision_max).await?;
         let _unpaused = store.unpause();
         if compact_revision > progress.erased_revision {
+            if self.must_wait(waits_until) {
+                return Ok(Attempt::Postponed);
+            }
             self.member.erase_old_files().await?;
             let usage_log = self.usage_log.clone();
             // A catalog that fails is deleted.
@@ -128,7 +172,7 @@ impl Eraser {
             sleep(POLL_INTERVAL).await;
         }
         info!(bytes_before, bytes_after = store.sizes().disk_bytes, "defragmentation done");
-        Ok(())
+        Ok(Attempt::Done)
     }
 
     /// Erases at this interval, until the member stops.
@@ -155,7 +199,9 @@ impl Eraser {
                 continue;
             }
             postponed_count = 0;
-            if let Err(error) = self.erase_up_to(last.map_or(0, |last| last.revision)).await {
+            if let Err(error) =
+                self.erase_after_catch_ups(last.map_or(0, |last| last.revision)).await
+            {
                 warn!(%error, "cannot erase deleted data from the disk: retrying in a few hours");
             }
         }
