@@ -73,6 +73,46 @@ impl Tracker {
     }
 }
 
+/// The point that a member has reached in its catch-up. Later points are greater, and a snapshot that begins again is not.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub struct Position {
+    applied_index: u64,
+    stage: CatchUpStage,
+    done: u64,
+}
+
+impl Position {
+    /// `snapshot` is the progress of the snapshot that the member receives, if any.
+    pub fn new(applied_index: u64, snapshot: Option<CatchUpProgress>) -> Position {
+        let snapshot = snapshot.unwrap_or_default();
+        Position { applied_index, stage: snapshot.stage(), done: snapshot.done }
+    }
+}
+
+/// The time limit of a request that waits for its member's catch-up. It begins again whenever the member gets further than before.
+#[derive(Clone, Copy, Debug)]
+pub struct IdleTimeout {
+    idle_time_max: Duration,
+    furthest: Position,
+    advanced_at: Duration,
+}
+
+impl IdleTimeout {
+    /// Begins the wait.
+    pub fn new(idle_time_max: Duration, position: Position, now: Duration) -> IdleTimeout {
+        IdleTimeout { idle_time_max, furthest: position, advanced_at: now }
+    }
+
+    /// Takes the member's position. True if it has not advanced for too long.
+    pub fn has_expired(&mut self, position: Position, now: Duration) -> bool {
+        if position > self.furthest {
+            self.furthest = position;
+            self.advanced_at = now;
+        }
+        now >= self.advanced_at + self.idle_time_max
+    }
+}
+
 fn left(progress: CatchUpProgress) -> u64 {
     progress.total.saturating_sub(progress.done)
 }
@@ -81,6 +121,28 @@ fn left(progress: CatchUpProgress) -> u64 {
 mod tests {
     use super::CatchUpStage::{Index, Replay, Transfer};
     use super::*;
+
+    #[test]
+    fn a_request_waits_while_the_member_gets_further_than_before() {
+        let at = |index, stage, done| Position::new(index, Some(progress(stage, done, 100)));
+        let mut timeout =
+            IdleTimeout::new(Duration::from_secs(60), Position::new(3, None), Duration::ZERO);
+        let table = [
+            (100, at(3, Transfer, 90), false),
+            (200, at(3, Index, 5), false),
+            (300, Position::new(70, None), false),
+            (400, at(70, Transfer, 50), false),
+            (459, at(70, Transfer, 10), false),
+            (460, at(70, Transfer, 50), true),
+        ];
+        for (second, position, has_expired) in table {
+            assert_eq!(
+                timeout.has_expired(position, Duration::from_secs(second)),
+                has_expired,
+                "at {second} s"
+            );
+        }
+    }
 
     #[test]
     fn the_estimate_follows_the_rate_of_the_current_stage() {

@@ -13,6 +13,7 @@ use futures_util::future::{join, join_all};
 use kvorum_machine::quota::{Limits, Resource};
 use kvorum_machine::{self as machine, Alarm, AlarmKind};
 use kvorum_mvcc::{Read, View};
+use kvorum_policy::catch_up;
 use kvorum_policy::membership::tls_switch::TlsMode;
 use kvorum_proto::peer::{
     self, CatchUp, ClusterView, ExpiredLeases, MemberView, PrefixLimit, PrefixQuota, Progress,
@@ -98,6 +99,13 @@ impl<E: Environment> Member<E> {
             snapshots.transfers.reception.tracker().map(|it| it.to_proto(raft.id, raft.now())),
         );
         all
+    }
+
+    /// The point that this member has reached on its way to the leader's state.
+    #[doc(hidden)]
+    pub fn catch_up_position(&self) -> catch_up::Position {
+        let progress = self.inner.snapshots.transfers.reception.progress();
+        catch_up::Position::new(self.reader().applied().map_or(0, |at| at.index), progress)
     }
 
     /// The members, to be asked for their reports. Before the first entry is applied they come from the settings, and from the

@@ -11,6 +11,7 @@ use kvorum_machine::Member;
 use kvorum_machine::quota::Quotas;
 use kvorum_mvcc::{RangeOptions, Read, ReadError, StoreReader};
 use kvorum_peer::{CoreMember, PeerTransport};
+use kvorum_policy::catch_up;
 use kvorum_proto::admin::CompareResponse;
 use kvorum_proto::admin::UserLeases;
 use kvorum_types::{KeyRange, LeaseId, MemberId};
@@ -70,6 +71,10 @@ impl GuardedMember {
 
     pub(crate) fn has_caught_up(&self) -> bool {
         self.0.has_caught_up()
+    }
+
+    pub(crate) fn catch_up_position(&self) -> catch_up::Position {
+        self.0.catch_up_position()
     }
 
     pub(crate) async fn caught_up(&self) -> Result<(), ReadBarrierError> {
