@@ -2,6 +2,7 @@
 //! `kvorum snapshot drill`, the dashboard and the alerts.
 
 mod bundle;
+mod catch_up;
 mod check;
 mod closed_pipes;
 pub mod doctor;
