@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::ops::Bound;
+use std::sync::Arc;
 
 use bytes::Bytes;
-use kvorum_types::LeaseId;
+use kvorum_types::{KeyRange, LeaseId, RangeEnd};
 
 use crate::owners::OwnerRuns;
 use crate::view::{Key, Lease, LeaseView};
@@ -76,22 +78,19 @@ impl Table {
     }
 
     /// Revokes a lease and returns the keys that were attached to it, in key order. The caller must delete them.
-    pub fn revoke(&mut self, id: LeaseId) -> Option<Vec<Bytes>> {
+    pub fn revoke(&mut self, id: LeaseId) -> Option<Vec<Arc<[u8]>>> {
         self.view.leases.remove(&id)?;
         self.view.owners.remove(id);
-        let keys: Vec<Key> = {
-            let attached = self.view.keys.range((id, Key::default())..);
-            attached.take_while(|(of, _)| *of == id).map(|(_, key)| key.clone()).collect()
-        };
-        let mut revoked = Vec::with_capacity(keys.len());
-        for key in keys {
-            revoked.push(Bytes::copy_from_slice(&key));
-            let of = self.of_key.remove(&key);
-            debug_assert_eq!(of, Some(id), "the two indexes disagree on the lease of {key:?}");
-            self.view.keys.remove(&(id, key));
+        let attached = self.view.keys.range((id, Key::default())..);
+        let keys: Vec<Key> =
+            attached.take_while(|(of, _)| *of == id).map(|(_, key)| key.clone()).collect();
+        if self.is_most_keys(keys.len()) {
+            self.of_key.retain(|_, of| *of != id);
+            self.rebuild_keys_by_lease();
+        } else {
+            keys.iter().for_each(|key| self.detach(key));
         }
-        self.check_key_count();
-        Some(revoked)
+        Some(keys)
     }
 
     /// Stores the remaining seconds of a lease, or clears them with 0, so that the whole TTL counts again. Returns
@@ -146,10 +145,29 @@ impl Table {
     /// Detaches a key from its lease, if it has one.
     pub fn detach(&mut self, key: &[u8]) {
         if let Some((key, id)) = self.of_key.remove_entry(key) {
-            debug_assert!(self.contains(id), "{key:?} was attached to the missing lease {id}");
             self.view.keys.remove(&(id, key));
             self.check_key_count();
         }
+    }
+
+    /// Detaches all keys of a range.
+    pub fn detach_range(&mut self, range: &KeyRange) {
+        let end = match &range.end {
+            RangeEnd::Point => return self.detach(&range.start),
+            RangeEnd::Before(_) if range.is_empty() => return,
+            RangeEnd::Before(end) => Bound::Excluded(Key::from(&end[..])),
+            RangeEnd::Unbounded => Bound::Unbounded,
+        };
+        let bounds = (Bound::Included(Key::from(&range.start[..])), end);
+        let is_most_keys = self.is_most_keys(self.of_key.range(bounds.clone()).count());
+        let detached = self.of_key.extract_if(bounds, |_, _| true);
+        if is_most_keys {
+            detached.for_each(drop);
+            self.rebuild_keys_by_lease();
+        } else {
+            detached.for_each(|(key, id)| _ = self.view.keys.remove(&(id, key)));
+        }
+        self.check_key_count();
     }
 
     /// The lease that a key is attached to, if any.
@@ -160,6 +178,15 @@ impl Table {
     /// True when any key is attached to a lease.
     pub fn has_keys(&self) -> bool {
         !self.of_key.is_empty()
+    }
+
+    /// True if it is faster to build the indexes from the keys that stay than to remove this many keys one by one.
+    fn is_most_keys(&self, removed_count: usize) -> bool {
+        2 * removed_count > self.of_key.len()
+    }
+
+    fn rebuild_keys_by_lease(&mut self) {
+        self.view.keys = self.of_key.iter().map(|(key, id)| (*id, key.clone())).collect();
     }
 
     fn check_key_count(&self) {

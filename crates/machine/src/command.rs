@@ -13,7 +13,7 @@ use kvorum_proto::wire::{
     CompactionRequest, DeleteRangeRequest, LeaseGrantResponse, LeaseRevokeResponse, PutRequest,
     TxnRequest,
 };
-use kvorum_types::{Incarnation, KeyRange, MemberId, Position};
+use kvorum_types::{Incarnation, MemberId, Position};
 use prost::Message;
 
 use crate::auth::{self, Refused};
@@ -325,10 +325,12 @@ fn apply_lease(
     }
     for keys in executed.revoked {
         let mut txn = target.store.begin();
-        for key in keys {
-            let deleted = txn.delete_range(&KeyRange::point(key)).len();
-            assert_eq!(deleted, 1, "a key is attached to a lease, and is not there");
-        }
+        let deleted_count = txn.delete_keys(keys.iter().map(AsRef::as_ref));
+        assert_eq!(
+            deleted_count,
+            keys.len() as u64,
+            "a key is attached to a lease, and is not there"
+        );
         target.counts.add(&target.quotas.commit_deletions(txn));
     }
     let header = range::header(target.store.revision());

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use kvorum_lease::{Event, LeaseView, TTL_MAX, Table};
 use kvorum_proto::entry::{CommandKind, LeaseCheckpoints, LeaseExpire};
 use kvorum_proto::wire::{LeaseGrantRequest, LeaseRevokeRequest};
-use kvorum_types::{LeaseId, Position};
+use kvorum_types::{KeyRange, LeaseId, Position};
 use prost::Message;
 
 use crate::command_error::CommandError;
@@ -32,7 +32,7 @@ pub(crate) struct Executed {
     /// The granted lease and its TTL in seconds.
     pub(crate) granted: Option<(LeaseId, i64)>,
     /// The keys of each revoked lease, to be deleted in one revision per lease.
-    pub(crate) revoked: Vec<Vec<Bytes>>,
+    pub(crate) revoked: Vec<Vec<Arc<[u8]>>>,
     /// True when the lease table changed.
     pub(crate) has_changed: bool,
 }
@@ -146,7 +146,7 @@ impl Leases {
     }
 
     /// Revokes a lease if it is still the grant made at index `granted`, and returns its keys.
-    fn revoke_grant(&mut self, id: LeaseId, granted: u64) -> Vec<Vec<Bytes>> {
+    fn revoke_grant(&mut self, id: LeaseId, granted: u64) -> Vec<Vec<Arc<[u8]>>> {
         if self.table.lease(id).is_none_or(|lease| lease.granted != granted) {
             return Vec::new();
         }
@@ -164,10 +164,15 @@ impl Leases {
 /// The changes a write transaction makes to attached keys, in order. They are applied after the commit, so that a
 /// failed transaction leaves the leases unchanged.
 pub(crate) struct Attachments {
-    /// Each changed key with its new lease, or with [`LeaseId::NONE`].
-    changes: Vec<(Bytes, LeaseId)>,
+    changes: Vec<Attachment>,
     /// True when a key may have to be detached, so that changes must be recorded.
     detaches: bool,
+}
+
+enum Attachment {
+    /// A key with its new lease, or with [`LeaseId::NONE`].
+    Put(Bytes, LeaseId),
+    Deleted(KeyRange),
 }
 
 impl Attachments {
@@ -181,23 +186,24 @@ impl Attachments {
         let lease = LeaseId(lease);
         self.detaches |= lease != LeaseId::NONE;
         if self.detaches {
-            self.changes.push((key.clone(), lease));
+            self.changes.push(Attachment::Put(key.clone(), lease));
         }
     }
 
-    /// Records deleted keys.
-    pub(crate) fn deleted(&mut self, keys: Vec<Bytes>) {
+    /// Records that the keys of a range were deleted.
+    pub(crate) fn deleted(&mut self, range: KeyRange) {
         if self.detaches {
-            self.changes.extend(keys.into_iter().map(|key| (key, LeaseId::NONE)));
+            self.changes.push(Attachment::Deleted(range));
         }
     }
 
     /// Applies the changes to the table.
     pub(crate) fn commit(self, table: &mut Table) {
-        for (key, lease) in self.changes {
-            match lease {
-                LeaseId::NONE => table.detach(&key),
-                lease => table.attach(&key, lease),
+        for change in self.changes {
+            match change {
+                Attachment::Put(key, LeaseId::NONE) => table.detach(&key),
+                Attachment::Put(key, lease) => table.attach(&key, lease),
+                Attachment::Deleted(range) => table.detach_range(&range),
             }
         }
     }

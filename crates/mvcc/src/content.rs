@@ -41,10 +41,8 @@ impl Content {
 
     /// The length of a change's record, without reading it.
     pub fn record_bytes(&self, change: u64) -> u64 {
-        match self.tail.get(change) {
-            Some(found) => found.record.len() as u64,
-            None => self.segments.locate(change).map_or(0, |(_, slot)| slot.record_bytes.into()),
-        }
+        let slot = self.tail.slot(change).or_else(|| Some(self.segments.locate(change)?.1));
+        slot.map_or(0, |slot| slot.record_bytes.into())
     }
 
     /// The changes from this one on, for as long as `takes` is true, and at most to the end of their segment.
@@ -64,7 +62,7 @@ impl Content {
         mut visit: impl FnMut(StoredChange),
     ) -> Result<(), ReadError> {
         let Some(segment) = run.segment else {
-            run.slots.iter().filter_map(|slot| self.tail.stored(slot.change)).for_each(visit);
+            self.tail.read(&run.slots).for_each(visit);
             return Ok(());
         };
         let visit = |slot: &Slot, record| visit(slot.with(record));

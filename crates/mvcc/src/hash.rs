@@ -245,16 +245,20 @@ fn versions_at(
     let mut changes = Vec::new();
     let mut is_any_live = false;
     let mut is_wanted = true;
-    state.tree.visit(&KeyRange::all(), |_, head| {
-        let found = state.history.at(head, revision).filter(|head| !head.is_tombstone());
-        if let Some(found) = found {
-            is_any_live = true;
-            if found.main <= last {
-                changes.push(found.change());
+    state.tree.visit(
+        &KeyRange::all(),
+        |_| true,
+        |_, head| {
+            let found = state.history.at(head, revision).filter(|head| !head.is_tombstone());
+            if let Some(found) = found {
+                is_any_live = true;
+                if found.main <= last {
+                    changes.push(found.change());
+                }
             }
-        }
-        is_wanted = steps.go_on_after(1);
-        if is_wanted { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-    });
+            is_wanted = steps.go_on_after(1);
+            if is_wanted { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        },
+    );
     is_wanted.then_some((changes, is_any_live))
 }

@@ -32,6 +32,7 @@
 //! Each record is verified when it is read, and a [`Scrub`] reads them all. A damaged one fails only the reads that need
 //! it, with [`ReadError::Damaged`], until the caller [mends](StoreReader::mend) it with a copy from elsewhere.
 
+mod arena;
 mod change;
 mod config;
 mod error;
@@ -42,6 +43,7 @@ mod segment;
 
 mod cache;
 mod content;
+mod count_cache;
 mod damage;
 mod resolve;
 mod source;
@@ -100,7 +102,7 @@ pub use maintainer::{
     Defragmentation, DefragmentationStatus, Maintained, Maintainer, UnpausedMaintenance,
 };
 pub use open::{create, open, open_with_progress};
-pub use read::{KeyState, RangeOptions, RangeResult, Read};
+pub use read::{KeyState, Order, RangeOptions, RangeResult, Read, Selected, Selection};
 pub use record::Record;
 pub use resolve::Meter;
 pub use restore::Restore;
@@ -114,5 +116,5 @@ pub use stream::{Export, HistoryPacker, OutlineCache, Splice, changes_in, check_
 pub use timeline::TimeMark;
 pub use txn::{Committed, WriteTxn, Written};
 pub use txn_point::TxnPoint;
-pub use usage::{KeyChange, KeyUsage};
+pub use usage::{KeyChange, KeyUsage, LiveSize};
 pub use view::{NextView, View};

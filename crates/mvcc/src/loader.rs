@@ -86,8 +86,8 @@ impl Loader {
         let compacted = self.revisions.compact_revision;
         let old = if slot.is_tombstone && main < compacted {
             self.garbage.mark(segment, slot);
-            let old = self.tree.get(fields.key).copied();
-            old.inspect(|old| self.tree.remove(fields.key, old))
+            let old = self.tree.get(fields.key);
+            old.inspect(|old| self.tree.remove(fields.key, *old))
         } else {
             let head = match slot.is_tombstone {
                 true => Head::tombstone(main, slot.change),
@@ -110,7 +110,7 @@ impl Loader {
             self.check_gaps(slot.change)?;
             self.history_count += 1;
             let history = self.history.get_or_insert_with(|| History::starting_at(slot.change));
-            history.record(slot.change, slot.is_tombstone, old.as_ref());
+            history.record(slot.change, slot.is_tombstone, old);
         }
         if let Some(old) = old.filter(|old| !old.is_tombstone() && main <= compacted) {
             self.mark_replaced(old.change());

@@ -113,6 +113,11 @@ impl<'a> Fields<'a> {
         Fields { key, ..Fields::default() }
     }
 
+    /// The length of the tombstone for a key of this length.
+    pub fn tombstone_len(key_bytes: usize) -> usize {
+        if key_bytes == 0 { 0 } else { 1 + varint::len(key_bytes as u64) + key_bytes }
+    }
+
     /// True if a record at this revision can have these fields.
     pub fn fits(&self, revision: Revision, is_tombstone: bool) -> bool {
         match is_tombstone {

@@ -19,6 +19,12 @@ pub trait Meter: Send + Sync {
     fn may_wait(&self) -> bool {
         true
     }
+
+    /// Is told that a read has visited this many more keys or subtrees of the index. If it returns false, the read fails
+    /// with [`ReadError::WouldBlock`].
+    fn admits_steps(&self, _count: u64) -> bool {
+        true
+    }
 }
 
 /// A change that is neither in the tail nor cached, and its index among those requested.
@@ -44,8 +50,7 @@ impl Content {
         let mut cached = self.source.cache.cursor();
         let mut missed = Vec::new();
         for (index, change) in changes.enumerate() {
-            let in_tail = self.tail.get(change).map(|new| Record::from_checked(new.record.clone()));
-            match in_tail.or_else(|| cached.get(change)) {
+            match self.tail.record(change).or_else(|| cached.get(change)) {
                 Some(record) => visit(index, record),
                 None => missed.push(Miss { index, change }),
             }
@@ -133,9 +138,8 @@ impl Content {
     ) -> Result<(), ReadError> {
         let (old, new) = changes.split_at(changes.partition_point(|c| *c < self.tail.start()));
         self.read_sealed(old, None, |slot, record| visit(slot.with(record)))?;
-        for change in new {
-            visit(self.tail.stored(*change).ok_or_else(|| lost(*change))?);
-        }
+        let slots = new.iter().map(|change| self.tail.slot(*change).ok_or_else(|| lost(*change)));
+        self.tail.read(&slots.collect::<Result<Vec<Slot>, ReadError>>()?).for_each(visit);
         Ok(())
     }
 

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use crate::cache::RecordCache;
+use crate::count_cache::CountCache;
 use crate::damage::Damage;
 use crate::error::ReadError;
 use crate::record::Record;
@@ -12,6 +13,7 @@ use crate::segment::{Decompressors, Segment, SegmentDirectory, Slot, Wait, Would
 pub(crate) struct Source {
     pub directory: SegmentDirectory,
     pub cache: RecordCache,
+    pub counts: CountCache,
     pub damage: Damage,
     pub decompressors: Decompressors,
 }
@@ -25,7 +27,13 @@ impl fmt::Debug for Source {
 impl Source {
     pub fn new(directory: SegmentDirectory) -> Source {
         let cache = RecordCache::new(directory.config().block_cache_bytes);
-        Source { directory, cache, damage: Damage::default(), decompressors: Default::default() }
+        Source {
+            directory,
+            cache,
+            counts: CountCache::default(),
+            damage: Damage::default(),
+            decompressors: Default::default(),
+        }
     }
 
     /// Reads the records of some slots in ascending order, past the cache. It goes on after a damaged record, so that

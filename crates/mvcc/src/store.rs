@@ -15,7 +15,7 @@ use crate::maintainer::Maintainer;
 use crate::sealed::{SealRequest, Sealed, Sealing};
 use crate::state::State;
 use crate::store_reader::StoreReader;
-use crate::tail::TailChange;
+use crate::tail::Entry;
 use crate::txn::WriteTxn;
 use crate::view::{NextView, View};
 use crate::writer::Writer;
@@ -106,12 +106,12 @@ impl Store {
     pub fn publish(&mut self) {
         let Some(Batch { mut writer, base, next_view }) = self.batch.take() else { return };
         let mut pending = writer.take_pending();
-        let published_bytes = pending.iter().map(TailChange::stored_bytes).sum();
+        let published_bytes = pending.iter().map(Entry::stored_bytes).sum();
         let was_compacted = writer.compact_revision > self.compact_revision;
         let cut = was_compacted.then(|| self.hub.followers.cut());
         let state = self.engine.update(|before| {
             let mut content = before.content.clone();
-            content.tail.push(pending.drain(..));
+            content.tail.push(pending.drain(..), published_bytes);
             State {
                 tree: writer.tree.clone(),
                 history: writer.history.clone(),

@@ -3,8 +3,7 @@
 use std::fmt;
 use std::ops::ControlFlow;
 
-use bytes::Bytes;
-use kvorum_types::{KeyRange, Revision};
+use kvorum_types::KeyRange;
 
 use crate::error::ReadError;
 use crate::index::{History, Tree};
@@ -23,8 +22,6 @@ pub struct WriteTxn<'a> {
     writer: &'a mut Writer,
     /// The state published when the batch began, used to read records that are not pending.
     base: &'a State,
-    /// The number of pending changes before this transaction.
-    pending_before: usize,
     written: Written,
     is_committed: bool,
 }
@@ -53,38 +50,37 @@ pub struct Committed {
 
 impl<'a> WriteTxn<'a> {
     pub(crate) fn new(writer: &'a mut Writer, base: &'a State) -> WriteTxn<'a> {
-        let pending_before = writer.pending_count();
-        WriteTxn { writer, base, pending_before, written: Written::default(), is_committed: false }
+        writer.begin();
+        WriteTxn { writer, base, written: Written::default(), is_committed: false }
     }
 
     /// Puts a value. This always counts as a change, even if the value stays the same.
     pub fn put(&mut self, key: &[u8], value: &[u8], lease: i64) {
-        let revision = self.next_revision();
         self.written.puts += 1;
         self.written.put_bytes += (key.len() + value.len()) as u64;
-        self.writer.put(revision, key, value, lease);
+        self.writer.put(key, value, lease);
     }
 
-    /// Deletes the live keys in `range` and returns them in order. If there are none, nothing changes.
-    pub fn delete_range(&mut self, range: &KeyRange) -> Vec<Bytes> {
+    /// Deletes the live keys in `range`, and returns their number. If there are none, nothing changes.
+    ///
+    /// The keys are not copied, so even a delete of all keys takes only about 10 bytes of memory for each.
+    pub fn delete_range(&mut self, range: &KeyRange) -> u64 {
+        let count_before = self.writer.txn_change_count();
         self.written.deletes += 1;
-        let mut keys = Vec::new();
-        self.writer.tree.visit(range, |key, head| {
-            if !head.is_tombstone() {
-                keys.push(Bytes::copy_from_slice(key));
-            }
-            ControlFlow::Continue(())
-        });
-        for key in &keys {
-            let revision = self.next_revision();
-            self.writer.delete(revision, key);
-        }
-        keys
+        self.writer.delete_range(range);
+        self.writer.txn_change_count() - count_before
     }
 
-    /// The changes so far, in order.
-    pub fn key_changes(&self) -> impl Iterator<Item = KeyChange<'_>> {
-        self.writer.key_changes(self.pending_before)
+    /// Like [`WriteTxn::delete_range`], for keys in ascending order. Each key counts as one delete in [`Written`].
+    pub fn delete_keys<'k>(&mut self, keys: impl Iterator<Item = &'k [u8]>) -> u64 {
+        let count_before = self.writer.txn_change_count();
+        self.writer.delete_keys(keys.inspect(|_| self.written.deletes += 1));
+        self.writer.txn_change_count() - count_before
+    }
+
+    /// Visits the changes so far, in order.
+    pub fn visit_changes(&self, visit: impl FnMut(KeyChange<'_>)) {
+        self.writer.visit_txn_changes(visit);
     }
 
     /// Visits the keys of a range in order, until `visit` returns `Break`.
@@ -114,19 +110,14 @@ impl<'a> WriteTxn<'a> {
     }
 
     fn change_count(&self) -> usize {
-        self.writer.pending_count() - self.pending_before
-    }
-
-    fn next_revision(&self) -> Revision {
-        let sub = i64::try_from(self.change_count()).expect("memory holds fewer changes");
-        Revision::new(self.writer.revision + 1, sub)
+        usize::try_from(self.writer.txn_change_count()).expect("memory holds fewer changes")
     }
 }
 
 impl Drop for WriteTxn<'_> {
     fn drop(&mut self) {
         if !self.is_committed {
-            self.writer.roll_back_to(self.pending_before);
+            self.writer.roll_back();
         }
     }
 }

@@ -1,13 +1,13 @@
 //! The space that keys take, from the index alone. It follows from the transactions and compactions of a store, and not
 //! from how far its maintainer is.
 
-use std::iter;
 use std::ops::ControlFlow;
 
 use kvorum_types::{KeyRange, Usage};
 
-use crate::index::{Head, History};
-use crate::read::Lookup;
+use crate::error::ReadError;
+use crate::index::{Direction, Head, History, Step, Summary};
+use crate::read::{Lookup, Steps};
 use crate::view::View;
 
 /// A key that is live, or has changed since the compaction.
@@ -31,6 +31,17 @@ pub struct KeyChange<'a> {
     pub removed: Usage,
 }
 
+/// The size of the live keys of a range.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub struct LiveSize {
+    /// The number of keys.
+    pub key_count: u64,
+    /// The total length of the keys.
+    pub key_bytes: u64,
+    /// The total length of their values.
+    pub value_bytes: u64,
+}
+
 impl KeyUsage<'_> {
     /// The usage of the key.
     pub fn usage(&self) -> Usage {
@@ -40,15 +51,12 @@ impl KeyUsage<'_> {
 
     /// The usage of the key without its history.
     pub fn live(&self) -> Usage {
-        live_usage(self.key, &self.head)
+        live_usage(&Summary::of(self.key.len(), self.head))
     }
 
     /// The revision and the bytes of each change after the compaction revision, the newest first.
     pub fn changes(&self) -> impl Iterator<Item = (i64, u64)> {
-        let is_history = |head: &Head| head.main > self.compact_revision;
-        let older =
-            move |head: &Head| self.history.link(head.change())?.replaced.filter(is_history);
-        let heads = iter::successors(Some(self.head).filter(is_history), older);
+        let heads = self.history.after(self.head, self.compact_revision);
         heads.map(|head| (head.main, self.key.len() as u64 + u64::from(head.value_bytes)))
     }
 }
@@ -59,7 +67,8 @@ impl<'a> KeyChange<'a> {
         let history_bytes = (key.len() + value_bytes.unwrap_or(0)) as u64;
         let key_count = u64::from(value_bytes.is_some());
         let added = Usage { key_count, live_bytes: key_count * history_bytes, history_bytes };
-        let removed = replaced.map(|head| live_usage(key, &head)).unwrap_or_default();
+        let removed = replaced.map_or(Summary::EMPTY, |head| Summary::of(key.len(), head));
+        let removed = live_usage(&removed);
         KeyChange { key, added, removed }
     }
 }
@@ -73,6 +82,63 @@ impl View {
     ) {
         visit_usage(self, range, visit);
     }
+
+    /// The size of the live keys of a range. Takes O(log n).
+    pub fn live_size(&self, range: &KeyRange) -> LiveSize {
+        let Summary { live_count, key_bytes, value_bytes, .. } =
+            self.tree().summary(range, u64::MAX);
+        LiveSize { key_count: live_count, key_bytes, value_bytes }
+    }
+
+    /// The usage of all keys of a range. It visits only the parts of the range whose history has changed since an earlier
+    /// call. Only a [meter](View::metered) can make it fail.
+    pub fn usage(&self, range: &KeyRange) -> Result<Usage, ReadError> {
+        let mut steps = Steps::new(self.meter());
+        let mut total = Usage::default();
+        for step in self.tree().walk(range, Direction::Ascending) {
+            total += self.usage_of(step, &mut steps)?;
+        }
+        Ok(total)
+    }
+
+    /// Picks one key for every `interval_bytes` of [usage](Usage::rank_bytes), in key order. So every folder with at least that
+    /// usage has a key in the result, and the largest folders are found without a visit to every key. Only a
+    /// [meter](View::metered) can make it fail.
+    pub fn sample_keys(&self, interval_bytes: u64) -> Result<Vec<Vec<u8>>, ReadError> {
+        let mut steps = Steps::new(self.meter());
+        let mut keys = Vec::new();
+        let mut bytes_since_last = 0;
+        let all = KeyRange::all();
+        let mut walk = self.tree().walk(&all, Direction::Ascending);
+        while let Some(step) = walk.next() {
+            let bytes = bytes_since_last + self.usage_of(step, &mut steps)?.rank_bytes();
+            match step {
+                _ if bytes < interval_bytes.max(1) => bytes_since_last = bytes,
+                Step::Subtree(subtree) => walk.enter(subtree),
+                Step::Key(key, _) => {
+                    keys.push(key.to_vec());
+                    bytes_since_last = 0;
+                }
+            }
+        }
+        Ok(keys)
+    }
+
+    fn usage_of(&self, step: Step<'_>, steps: &mut Steps<'_>) -> Result<Usage, ReadError> {
+        let compact_revision = self.oldest_revision();
+        let mut step_count = 1;
+        let (summary, history_bytes) = match step {
+            Step::Key(key, head) => {
+                (Summary::of(key.len(), head), self.history().bytes_of(key, head, compact_revision))
+            }
+            Step::Subtree(subtree) => (
+                subtree.summary,
+                self.history().bytes_in(subtree, compact_revision, &mut step_count),
+            ),
+        };
+        steps.add(step_count)?;
+        Ok(Usage { history_bytes, ..live_usage(&summary) })
+    }
 }
 
 pub(crate) fn visit_usage(
@@ -82,16 +148,17 @@ pub(crate) fn visit_usage(
 ) {
     let history = lookup.history();
     let compact_revision = lookup.oldest_revision();
-    lookup.tree().visit(range, |key, &head| {
-        if head.is_tombstone() && head.main <= compact_revision {
+    let is_used =
+        |summary: &Summary| summary.live_count > 0 || summary.revision_max > compact_revision;
+    let mut buffer = Vec::new();
+    lookup.tree().visit(range, is_used, |key, head| {
+        if !is_used(&Summary::of(key.len(), head)) {
             return ControlFlow::Continue(());
         }
-        visit(KeyUsage { key, head, history, compact_revision })
+        visit(KeyUsage { key: key.join_in(&mut buffer), head, history, compact_revision })
     });
 }
 
-fn live_usage(key: &[u8], head: &Head) -> Usage {
-    let key_count = head.live_count();
-    let bytes = key.len() as u64 + u64::from(head.value_bytes);
-    Usage { key_count, live_bytes: key_count * bytes, history_bytes: 0 }
+fn live_usage(summary: &Summary) -> Usage {
+    Usage { key_count: summary.live_count, live_bytes: summary.live_bytes(), history_bytes: 0 }
 }

@@ -1,13 +1,13 @@
 //! Views: consistent reads at one pinned revision.
 
 use std::fmt;
-use std::ops::ControlFlow;
 use std::sync::{Arc, OnceLock};
 
 use kvorum_types::KeyRange;
 
+use crate::count_cache::CountCache;
 use crate::error::ReadError;
-use crate::index::{Head, History, Tree};
+use crate::index::{History, Summary, Tree};
 use crate::read::Lookup;
 use crate::record::Record;
 use crate::resolve::Meter;
@@ -15,8 +15,8 @@ use crate::segment::KeptFiles;
 use crate::state::State;
 use crate::txn_point::TxnPoint;
 
-/// The number of keys visited to estimate the size of a whole range.
-const SAMPLED_KEYS: usize = 256;
+/// The usual length of a record beside its key and its value.
+const RECORD_OVERHEAD_BYTES: u64 = 16;
 
 /// The estimated memory for a record without its value, in addition to its key: the numbers and the handles.
 const KEY_OVERHEAD_BYTES: u64 = 96;
@@ -81,14 +81,16 @@ impl View {
     }
 
     /// Estimates the total size of the newest records in `range`, or of the first `limit` of them; 0 means all. No
-    /// record is read: the estimate extrapolates from the first keys.
+    /// record is read.
     pub fn estimated_bytes(&self, range: &KeyRange, limit: u64) -> u64 {
-        self.estimate(range, limit, |_, head| self.state.content.record_bytes(head.change()))
+        let summary = self.summary(range, limit);
+        summary.live_bytes() + summary.live_count * RECORD_OVERHEAD_BYTES
     }
 
     /// Estimates the memory for only the keys of these records, including the overhead per key.
     pub fn estimated_key_bytes(&self, range: &KeyRange, limit: u64) -> u64 {
-        self.estimate(range, limit, |key, _| key.len() as u64 + KEY_OVERHEAD_BYTES)
+        let summary = self.summary(range, limit);
+        summary.key_bytes + summary.live_count * KEY_OVERHEAD_BYTES
     }
 
     /// Estimates the size of the record of `key` at revision `at`; 0 if there is none. No record is read.
@@ -98,33 +100,8 @@ impl View {
         live.map_or(0, |head| self.state.content.record_bytes(head.change()))
     }
 
-    fn estimate(
-        &self,
-        range: &KeyRange,
-        limit: u64,
-        bytes_of: impl Fn(&[u8], &Head) -> u64,
-    ) -> u64 {
-        let mut key_count = self.state.tree.count(range);
-        if limit > 0 {
-            key_count = key_count.min(limit);
-        }
-        let mut visited_count = 0;
-        let mut sampled_count = 0;
-        let mut sampled_bytes = 0;
-        self.state.tree.visit(range, |key, head| {
-            if visited_count == SAMPLED_KEYS || sampled_count == key_count {
-                return ControlFlow::Break(());
-            }
-            visited_count += 1;
-            if !head.is_tombstone() {
-                sampled_count += 1;
-                sampled_bytes += bytes_of(key, head);
-            }
-            ControlFlow::Continue(())
-        });
-        let all =
-            u128::from(sampled_bytes) * u128::from(key_count) / u128::from(sampled_count.max(1));
-        u64::try_from(all).unwrap_or(u64::MAX)
+    fn summary(&self, range: &KeyRange, limit: u64) -> Summary {
+        self.state.tree.summary(range, if limit == 0 { u64::MAX } else { limit })
     }
 
     pub(crate) fn pinned(&self) -> &Arc<State> {
@@ -160,6 +137,15 @@ impl Lookup for View {
 
     fn end_change(&self) -> Option<u64> {
         self.point.map(|point| point.end_change).filter(|end| *end < self.state.content.tail.end())
+    }
+
+    fn meter(&self) -> Option<&dyn Meter> {
+        self.meter.as_deref()
+    }
+
+    fn count_cache(&self) -> Option<&CountCache> {
+        // A point may be in the middle of its revision.
+        self.point.is_none().then_some(&self.state.content.source.counts)
     }
 
     fn resolve(

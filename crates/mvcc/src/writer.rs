@@ -1,21 +1,18 @@
 //! The writer's version of the index, which is ahead of the published one.
 
-use bytes::{Bytes, BytesMut};
-use kvorum_types::Revision;
+use kvorum_types::{KeyRange, RangeEnd, Revision};
 
+use crate::arena::Arena;
 use crate::change::RECORD_BYTES_MAX;
-use crate::index::{Head, History, Tree};
+use crate::index::{Deletion, Head, History, Tree};
 use crate::record::{Fields, Record};
-use crate::tail::TailChange;
+use crate::tail::{Body, Entry};
 use crate::usage::KeyChange;
-
-/// The size in bytes of one allocation for records.
-const ARENA_BYTES: usize = 64 << 10;
 
 /// The data that every write changes. Between batches it is stored in the [`Engine`](crate::engine::Engine), where the
 /// maintainer may take it to remove deleted keys from the tree.
 ///
-/// - `pending` contains the changes `published_end..next_change()`, both committed and of the open transaction.
+/// - `pending` has the unpublished changes up to `next_change`: the committed ones, then those of the open transaction.
 /// - `pending` is empty while the writer is stored in the engine.
 #[derive(Debug)]
 pub(crate) struct Writer {
@@ -26,10 +23,11 @@ pub(crate) struct Writer {
     pub compact_revision: i64,
     /// The second that new changes get.
     pub second: u64,
-    /// The number of the first unpublished change.
-    pub published_end: u64,
-    pending: Vec<TailChange>,
-    arena: BytesMut,
+    /// The number of the first change of the open transaction, and that of the next change.
+    txn_start: u64,
+    next_change: u64,
+    pending: Vec<Entry>,
+    arena: Arena,
 }
 
 impl Writer {
@@ -46,116 +44,161 @@ impl Writer {
             revision,
             compact_revision,
             second: 0,
-            published_end: next_change,
+            txn_start: next_change,
+            next_change,
             pending: Vec::new(),
-            arena: BytesMut::new(),
+            arena: Arena::default(),
         }
     }
 
     /// The number of the next change.
     pub fn next_change(&self) -> u64 {
-        self.published_end + self.pending.len() as u64
+        self.next_change
     }
 
-    /// The number of unpublished changes.
-    pub fn pending_count(&self) -> usize {
-        self.pending.len()
+    /// True if a change is not published yet.
+    pub fn has_pending(&self) -> bool {
+        !self.pending.is_empty()
     }
 
     /// The record of an unpublished change.
     pub fn pending_record(&self, change: u64) -> Option<Record> {
-        let place = usize::try_from(change.checked_sub(self.published_end)?).ok()?;
-        self.pending.get(place).map(|found| Record::from_checked(found.record.clone()))
+        let entry = self.pending_from(change).first().filter(|it| it.first_change <= change)?;
+        Some(entry.record(change, &mut Arena::default()))
     }
 
-    /// The unpublished changes, without the first `pending_before`.
-    pub fn key_changes(&self, pending_before: usize) -> impl Iterator<Item = KeyChange<'_>> {
-        let numbered = self.pending.iter().zip(self.published_end..).skip(pending_before);
-        numbered.map(|(pending, change)| {
-            let Fields { key, value, .. } = Fields::decode(&pending.record).unwrap_or_default();
-            let replaced = self.history.link(change).and_then(|link| link.replaced);
-            KeyChange::new(key, (!pending.is_tombstone).then_some(value.len()), replaced)
-        })
+    /// Opens a transaction, whose changes get the next revision.
+    pub fn begin(&mut self) {
+        self.txn_start = self.next_change;
     }
 
-    /// Puts a value at a revision.
-    pub fn put(&mut self, revision: Revision, key: &[u8], value: &[u8], lease: i64) {
-        let change = self.next_change();
+    /// The number of changes of the open transaction.
+    pub fn txn_change_count(&self) -> u64 {
+        self.next_change - self.txn_start
+    }
+
+    /// Visits the changes of the open transaction in order.
+    pub fn visit_txn_changes(&self, mut visit: impl FnMut(KeyChange<'_>)) {
+        let mut arena = Arena::default();
+        for entry in self.pending_from(self.txn_start) {
+            for change in entry.first_change..entry.end() {
+                let record = entry.record(change, &mut arena);
+                let Fields { key, value, .. } = record.fields();
+                let value_bytes = matches!(entry.body, Body::Put(_)).then_some(value.len());
+                let replaced = self.history.link(change).and_then(|link| link.replaced);
+                visit(KeyChange::new(key, value_bytes, replaced));
+            }
+        }
+    }
+
+    /// Puts a value.
+    pub fn put(&mut self, key: &[u8], value: &[u8], lease: i64) {
+        let main = self.revision + 1;
+        let change = self.next_change;
         let value_bytes = u32::try_from(value.len()).expect("values are shorter than 4 GiB");
-        let (old, head) = self.tree.update(key, |old| match old {
-            Some(old) if !old.is_tombstone() => {
-                Head::live(revision.main, old.create, old.version + 1, change, value_bytes)
-                    .leased(lease != 0)
-            }
-            _ => {
-                Head::live(revision.main, revision.main, 1, change, value_bytes).leased(lease != 0)
-            }
+        let (old, head) = self.tree.update(key, |old| {
+            let head = match old.filter(|old| !old.is_tombstone()) {
+                Some(old) => Head::live(main, old.create, old.version + 1, change, value_bytes),
+                None => Head::live(main, main, 1, change, value_bytes),
+            };
+            head.leased(lease != 0)
         });
+        self.history.record(change, false, old);
         let fields = Fields {
             key,
             create_revision: head.create,
-            mod_revision: revision.main,
+            mod_revision: main,
             version: head.version,
             value,
             lease,
         };
-        self.record(revision, &fields, head, old);
+        let record = self.arena.encode(&fields);
+        assert!(record.len() <= RECORD_BYTES_MAX, "a record of {} bytes", record.len());
+        self.push(Body::Put(record));
     }
 
-    /// Deletes a live key, which ends its generation.
-    pub fn delete(&mut self, revision: Revision, key: &[u8]) {
-        let tombstone = Head::tombstone(revision.main, self.next_change());
-        let (old, head) = self.tree.update(key, |_| tombstone);
-        self.record(revision, &Fields::tombstone(key), head, old);
-    }
-
-    /// Records a change that the tree already has.
-    fn record(&mut self, revision: Revision, fields: &Fields<'_>, head: Head, old: Option<Head>) {
-        let is_tombstone = head.is_tombstone();
-        self.history.record(head.change(), is_tombstone, old.as_ref());
-        let record = self.encode(fields);
-        self.pending.push(TailChange { revision, second: self.second, is_tombstone, record });
-    }
-
-    /// Encodes a record into the current arena. An arena is freed when no record in it is needed any more.
-    fn encode(&mut self, fields: &Fields<'_>) -> Bytes {
-        let length = fields.encoded_len();
-        assert!(length <= RECORD_BYTES_MAX, "a record of {length} bytes");
-        if self.arena.capacity() < length {
-            self.arena = BytesMut::with_capacity(ARENA_BYTES.max(length));
-        }
-        fields.encode(&mut self.arena);
-        self.arena.split().freeze()
-    }
-
-    /// Undoes the newest changes until `pending_count` are left.
-    pub fn roll_back_to(&mut self, pending_count: usize) {
-        while self.pending.len() > pending_count {
-            let Some(undone) = self.pending.pop() else { return };
-            let change = self.next_change();
-            let record = Record::from_checked(undone.record);
-            let replaced = self.history.link(change).and_then(|link| link.replaced);
-            let Some(present) = self.tree.get(record.key()).copied() else { continue };
-            debug_assert_eq!(present.change(), change, "changes are undone newest first");
-            match replaced {
-                Some(replaced) => self.tree.set(record.key(), replaced, Some(&present)),
-                None => self.tree.remove(record.key(), &present),
+    /// Deletes the live keys of a range, one leaf of the tree at a time.
+    pub fn delete_range(&mut self, range: &KeyRange) {
+        let mut buffer = Vec::new();
+        while let Some(first) = self.tree.first_live(range).map(|key| key.join_in(&mut buffer)) {
+            let deletion = self.tree.delete_range_in_leaf(first, range, self.next_tombstone());
+            self.record(deletion);
+            if range.end == RangeEnd::Point {
+                break;
             }
         }
     }
 
+    /// Deletes those keys of a sorted list that are live.
+    pub fn delete_keys<'k>(&mut self, keys: impl Iterator<Item = &'k [u8]>) {
+        let mut keys = keys.peekable();
+        while let Some(deletion) = self.tree.delete_keys_in_leaf(&mut keys, self.next_tombstone()) {
+            self.record(deletion);
+        }
+    }
+
+    /// Undoes the changes of the open transaction.
+    pub fn roll_back(&mut self) {
+        let mut arena = Arena::default();
+        while let Some(undone) = self.pending.pop_if(|last| last.first_change >= self.txn_start) {
+            for change in (undone.first_change..undone.end()).rev() {
+                self.undo(change, undone.record(change, &mut arena).key());
+            }
+        }
+        self.next_change = self.txn_start;
+    }
+
     /// Returns the changes to publish.
-    pub fn take_pending(&mut self) -> Vec<TailChange> {
-        self.published_end = self.next_change();
+    pub fn take_pending(&mut self) -> Vec<Entry> {
         std::mem::take(&mut self.pending)
     }
 
     /// Returns the emptied list of pending changes, so that its allocation is used again.
-    pub fn reuse_pending(&mut self, mut pending: Vec<TailChange>) {
+    pub fn reuse_pending(&mut self, mut pending: Vec<Entry>) {
         const KEPT_MAX: usize = 4096;
         pending.clear();
         if self.pending.is_empty() && pending.capacity() <= KEPT_MAX {
             self.pending = pending;
         }
+    }
+
+    fn next_tombstone(&self) -> Head {
+        Head::tombstone(self.revision + 1, self.next_change)
+    }
+
+    /// Records the tombstones that the tree already has.
+    fn record(&mut self, deletion: Deletion) {
+        self.history.record_deletion(self.next_change, &deletion);
+        if deletion.is_worth_sharing() {
+            return self.push(Body::Tombstones(deletion.into_keys()));
+        }
+        for (key, _) in deletion.iter() {
+            let record = self.arena.encode_tombstone(key);
+            self.push(Body::Tombstone(record));
+        }
+    }
+
+    fn push(&mut self, body: Body) {
+        let first_revision =
+            Revision::new(self.revision + 1, self.txn_change_count().cast_signed());
+        let entry =
+            Entry { first_change: self.next_change, first_revision, second: self.second, body };
+        self.next_change = entry.end();
+        self.pending.push(entry);
+    }
+
+    /// Gives a key the head that it had before its newest change.
+    fn undo(&mut self, change: u64, key: &[u8]) {
+        let present = self.tree.get(key).expect("a pending change is in the tree");
+        assert_eq!(present.change(), change, "changes are undone newest first");
+        match self.history.link(change).and_then(|link| link.replaced) {
+            Some(replaced) => _ = self.tree.update(key, |_| replaced),
+            None => self.tree.remove(key, present),
+        }
+    }
+
+    /// The pending entries that have this change or later ones.
+    fn pending_from(&self, change: u64) -> &[Entry] {
+        &self.pending[self.pending.partition_point(|entry| entry.end() <= change)..]
     }
 }

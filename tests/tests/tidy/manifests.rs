@@ -140,7 +140,7 @@ const PACKAGES: [Package; 30] = [
     Package {
         folder: "crates/mvcc",
         workspace: &["disk", "types"],
-        layers: &[CORE, &["arc-swap", "zstd"]],
+        layers: &[CORE, &["arc-swap", "imbl", "zstd"]],
     },
     Package { folder: "crates/catalog", workspace: &["mvcc", "types"], layers: &[CORE, &["sled"]] },
     Package { folder: "crates/lease", workspace: &["types"], layers: &[CORE, &["imbl"]] },

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use kvorum_lease::{Lease, LeaseExists, LeaseView, Table};
-use kvorum_types::LeaseId;
+use kvorum_types::{KeyRange, LeaseId, RangeEnd};
 
 use crate::random::{Random, seed_count};
 
@@ -71,6 +71,12 @@ fn step(table: &mut Table, model: &mut Model, random: &mut Random, index: u64) {
             table.attach(&key, id);
             model.of_key.insert(key, id);
         }
+        _ if random.chance(20) => {
+            let ends = [RangeEnd::Point, RangeEnd::Unbounded, RangeEnd::Before("key-5".into())];
+            let range = KeyRange { start: key.into(), end: ends[random.below(3) as usize].clone() };
+            table.detach_range(&range);
+            model.of_key.retain(|key, _| !range.contains(key));
+        }
         _ => {
             table.detach(&key);
             model.of_key.remove(&key);
@@ -110,7 +116,7 @@ fn a_key_belongs_to_the_lease_it_was_attached_to_last() {
     table.attach(b"a", LeaseId(2));
     assert_eq!(table.of_key(b"a"), Some(LeaseId(2)));
     assert_eq!(table.revoke(LeaseId(1)), Some(Vec::new()));
-    assert_eq!(table.revoke(LeaseId(2)), Some(vec!["a".into()]));
+    assert_eq!(table.revoke(LeaseId(2)), Some(vec![b"a".as_slice().into()]));
     assert!(!table.has_keys());
 }
 
@@ -122,7 +128,7 @@ fn a_revoke_gives_the_keys_in_key_order() {
         table.attach(key.as_bytes(), LeaseId(7));
     }
     let keys = table.revoke(LeaseId(7)).unwrap();
-    assert_eq!(keys, ["", "a", "aa", "b", "\u{ff}"].map(bytes::Bytes::from));
+    assert_eq!(keys, ["", "a", "aa", "b", "\u{ff}"].map(|key| key.as_bytes().into()));
     assert_eq!(table.revoke(LeaseId(7)), None);
 }
 

@@ -42,7 +42,7 @@ impl QuotaCounts {
         if self.counts.is_empty() && self.prepared.is_none() {
             return Ok(txn.commit());
         }
-        for change in txn.key_changes() {
+        txn.visit_changes(|change| {
             // The prefixes of a key are among those of the last prefix that sorts before it.
             let mut next = self.counts.partition_point(|it| it.prefix <= change.key).checked_sub(1);
             while let Some(index) = next {
@@ -55,7 +55,7 @@ impl QuotaCounts {
             if let Some(prepared) = self.prepared.as_mut().filter(|it| it.covers(change.key)) {
                 prepared.note(&change);
             }
-        }
+        });
         let outcome = match self.touched.iter().find_map(|index| self.counts[*index].excess()) {
             Some(excess) => Err(CommandError::QuotaExceeded(Box::new(excess))),
             None => Ok(txn.commit()),

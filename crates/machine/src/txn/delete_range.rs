@@ -23,9 +23,8 @@ pub(crate) fn execute(
         let previous = RangeRequest { key, range_end, ..RangeRequest::default() };
         reads.add(txn, request.prev_kv.then_some(previous));
     }
-    let deleted_keys = txn.delete_range(&keys);
-    let deleted = i64::try_from(deleted_keys.len()).unwrap_or(i64::MAX);
-    attachments.deleted(deleted_keys);
+    let deleted = i64::try_from(txn.delete_range(&keys)).unwrap_or(i64::MAX);
+    attachments.deleted(keys);
     let header = range::header(txn.revision());
     reads.map(|_| DeleteRangeResponse { header, deleted, prev_kvs: Vec::new() })
 }

@@ -1,198 +1,181 @@
 //! A table that maps each change to the older change of the same key that it replaced.
 //!
-//! The table is indexed by change number and stored in chunks. Its words are atomic only so that the writer can fill a
-//! chunk that readers already share. A reader looks up only change numbers that it found in a published tree, and
-//! publishing makes everything stored before it visible.
+//! The table is indexed by change number and stored in [chunks](super::history_chunk).
 //!
 //! Besides the previous change, each entry has a jump to a change further back. With both, a reader reaches any older
 //! change in O(log n) steps (jump pointers of skew-binary lists; Myers, "An applicative random-access stack", 1983).
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+
+use imbl::Vector;
 
 use super::Head;
+use super::deletion::Deletion;
+use super::history_chunk::{CHUNK_CHANGES, Link, OpenChunk, PackedChunk, SharedHeads};
 
-/// The number of changes in a chunk.
-const CHUNK_CHANGES: u64 = 2048;
-
-/// The words of an entry: the replaced change's main revision (0 for none), its number with the bits below, its
-/// create revision, its version, and the jump with the depth.
-const WORDS: usize = 5;
-
-const REPLACED_IS_TOMBSTONE: u64 = 1 << 63;
-const IS_TOMBSTONE: u64 = 1 << 62;
-const REPLACED_IS_LEASED: u64 = 1 << 61;
-const CHANGE_MASK: u64 = REPLACED_IS_LEASED - 1;
-
-/// The jump is stored as the distance to its target, and the depth in the bits above it.
-const JUMP_BITS: u32 = 40;
-const JUMP_MAX: u64 = (1 << JUMP_BITS) - 1;
-const DEPTH_MASK: u64 = (1 << (u64::BITS - JUMP_BITS)) - 1;
-
-/// The history table. A clone is an immutable snapshot and costs one reference count.
-#[derive(Clone, Debug, Default)]
+/// The history table. A clone is an immutable snapshot and costs two reference counts.
+#[derive(Debug)]
 pub(crate) struct History {
-    chunks: Arc<Chunks>,
-}
-
-#[derive(Clone, Debug, Default)]
-struct Chunks {
     /// The number of the first chunk: change number / [`CHUNK_CHANGES`].
-    first: u64,
-    chunks: Vec<Chunk>,
+    first_chunk: u64,
+    packed: Arc<Vector<Arc<PackedChunk>>>,
+    /// The chunk after the packed ones. None until it has an entry.
+    open: Option<Arc<OpenChunk>>,
+    /// The leaves that have the replaced heads of the first `shared_count` entries of the open chunk. Only the writer needs them.
+    shared: Vec<SharedHeads>,
+    shared_count: usize,
 }
 
-#[derive(Clone, Debug)]
-struct Chunk {
-    words: Arc<[AtomicU64]>,
-    /// The length of each replaced value. As a word of the entry it would take twice the memory.
-    value_bytes: Arc<[AtomicU32]>,
-}
-
-/// The entry of one change.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) struct Link {
-    /// True when the change itself is a tombstone.
-    pub is_tombstone: bool,
-    /// The change of the same key that this one replaced.
-    pub replaced: Option<Head>,
-    jump: Option<u64>,
+impl Clone for History {
+    fn clone(&self) -> History {
+        History {
+            first_chunk: self.first_chunk,
+            packed: self.packed.clone(),
+            open: self.open.clone(),
+            shared: Vec::new(),
+            shared_count: 0,
+        }
+    }
 }
 
 impl History {
     /// Creates an empty table that begins at a change.
     pub fn starting_at(change: u64) -> History {
-        let chunks = Chunks { first: change / CHUNK_CHANGES, chunks: Vec::new() };
-        History { chunks: Arc::new(chunks) }
+        History {
+            first_chunk: locate(change).0,
+            packed: Arc::default(),
+            open: None,
+            shared: Vec::new(),
+            shared_count: 0,
+        }
     }
 
     /// The entry of a change. None if that part of the table was cut off.
     pub fn link(&self, change: u64) -> Option<Link> {
-        let (words, value_bytes) = self.entry(change)?;
-        let [main, place, create, version, jump] =
-            words.each_ref().map(|w| w.load(Ordering::Relaxed));
-        let main = main.cast_signed();
-        let replaced = place & CHANGE_MASK;
-        let replaced = match place & REPLACED_IS_TOMBSTONE {
-            _ if main == 0 => None,
-            0 => {
-                let create = create.cast_signed();
-                let version = version.cast_signed();
-                let value_bytes = value_bytes.load(Ordering::Relaxed);
-                let head = Head::live(main, create, version, replaced, value_bytes);
-                Some(head.leased(place & REPLACED_IS_LEASED != 0))
-            }
-            _ => Some(Head::tombstone(main, replaced)),
-        };
-        let distance = jump & JUMP_MAX;
-        Some(Link {
-            is_tombstone: place & IS_TOMBSTONE != 0,
-            replaced,
-            jump: (distance != 0).then(|| change - distance),
-        })
-    }
-
-    /// Adds the entry of a change. Only the writer calls this, and only for unpublished changes.
-    pub fn record(&mut self, change: u64, is_tombstone: bool, replaced: Option<&Head>) {
-        self.extend_to(change);
-        let (jump, depth) = match replaced {
-            None => (0, 0),
-            Some(replaced) => self.jump_over(change, replaced.change()),
-        };
-        let place = replaced.map_or(0, Head::change)
-            | if is_tombstone { IS_TOMBSTONE } else { 0 }
-            | if replaced.is_some_and(Head::is_leased) { REPLACED_IS_LEASED } else { 0 }
-            | if replaced.is_some_and(Head::is_tombstone) { REPLACED_IS_TOMBSTONE } else { 0 };
-        let stored = [
-            replaced.map_or(0, |head| head.main.cast_unsigned()),
-            place,
-            replaced.map_or(0, |head| head.create.cast_unsigned()),
-            replaced.map_or(0, |head| head.version.cast_unsigned()),
-            jump | depth << JUMP_BITS,
-        ];
-        let (words, value_bytes) = self.entry(change).expect("the table was extended to it");
-        value_bytes.store(replaced.map_or(0, |head| head.value_bytes), Ordering::Relaxed);
-        for (word, value) in words.iter().zip(stored) {
-            word.store(value, Ordering::Relaxed);
+        let (chunk, index) = locate(change);
+        if chunk == self.open_chunk() {
+            return Some(self.open.as_ref()?.get(index));
         }
-    }
-
-    /// Computes the jump of a change that replaces `replaced`, as a distance, and its depth.
-    fn jump_over(&self, change: u64, replaced: u64) -> (u64, u64) {
-        let Some((first_jump, first_depth)) = self.jump(replaced) else {
-            return (jump_distance(change, replaced), 1);
-        };
-        let near = first_jump.unwrap_or(replaced);
-        let target = match self.jump(near) {
-            Some((second_jump, second_depth)) => {
-                let far = second_jump.unwrap_or(near);
-                let far_depth = self.jump(far).map_or(0, |(_, depth)| depth);
-                // Two jumps of equal length are combined into one.
-                let is_even =
-                    first_depth.wrapping_sub(second_depth) == second_depth.wrapping_sub(far_depth);
-                if is_even { far } else { replaced }
-            }
-            None => replaced,
-        };
-        (jump_distance(change, target), (first_depth + 1) & DEPTH_MASK)
-    }
-
-    /// The jump target of a change, if it has one, and its depth.
-    fn jump(&self, change: u64) -> Option<(Option<u64>, u64)> {
-        let ([.., jump], _) = self.entry(change)?;
-        let jump = jump.load(Ordering::Relaxed);
-        let distance = jump & JUMP_MAX;
-        Some(((distance != 0).then(|| change - distance), jump >> JUMP_BITS))
+        let place = usize::try_from(chunk.checked_sub(self.first_chunk)?).ok()?;
+        Some(self.packed.get(place)?.get(index))
     }
 
     /// Finds the newest change at or before main revision `at`, starting from a key's newest change. `at` must not be
     /// below the revision at which the table was cut off.
-    pub fn at(&self, head: &Head, at: i64) -> Option<Head> {
-        let mut head = *head;
+    #[inline]
+    pub fn at(&self, mut head: Head, at: i64) -> Option<Head> {
         while head.main > at {
             let link = self.link(head.change())?;
             let near = link.replaced?;
-            let far = link.jump.and_then(|jump| self.link(jump)).and_then(|link| link.replaced);
-            head = far.filter(|far| near.main > at && far.main > at).unwrap_or(near);
+            if near.main <= at {
+                return Some(near);
+            }
+            let far = link.jump().and_then(|jump| self.link(jump)).and_then(|link| link.replaced);
+            head = far.filter(|far| far.main > at).unwrap_or(near);
         }
         Some(head)
     }
 
-    /// Removes the chunks that end at or before `change`.
+    /// A key's changes after a revision, from its newest change backwards.
+    pub fn after(&self, head: Head, revision: i64) -> impl Iterator<Item = Head> {
+        let is_after = move |head: &Head| head.main > revision;
+        let older = move |head: &Head| self.link(head.change())?.replaced.filter(is_after);
+        std::iter::successors(Some(head).filter(is_after), older)
+    }
+
+    /// Adds the entry of a change. Only the writer calls this, and only for unpublished changes. After a rollback it uses
+    /// the same change numbers again.
+    pub fn record(&mut self, change: u64, is_tombstone: bool, replaced: Option<Head>) {
+        let (jump_distance, depth) = replaced.map_or((0, 0), |head| self.jump_over(head.change()));
+        let index = self.open_at(change);
+        let open = self.open.get_or_insert_with(|| Arc::new(OpenChunk::new()));
+        open.set(index, Link { is_tombstone, replaced, jump_distance, depth });
+    }
+
+    /// Adds the entries of the tombstones of a deletion.
+    pub fn record_deletion(&mut self, first_change: u64, deletion: &Deletion) {
+        let Deletion { before, places } = deletion;
+        let is_worth_sharing = deletion.is_worth_sharing();
+        let mut remaining = *places;
+        for (change, place) in (first_change..).zip(*places) {
+            self.record(change, true, Some(before.head(place)));
+            let (_, index) = locate(change);
+            // A chunk shares heads only if all its entries do, so there must be no gap from its start on.
+            if is_worth_sharing && index == self.shared_count {
+                if index == 0 || change == first_change {
+                    let heads = before.heads.clone();
+                    self.shared.push(SharedHeads { first_index: index, heads, places: remaining });
+                }
+                self.shared_count += 1;
+            }
+            remaining.next();
+        }
+    }
+
+    /// Removes the packed chunks that end at or before `change`.
     pub fn cut_off_before(&mut self, change: u64) {
-        let present = self.chunks.chunks.len() as u64;
-        let dropped = (change / CHUNK_CHANGES).saturating_sub(self.chunks.first).min(present);
-        if dropped > 0 {
-            let chunks = Arc::make_mut(&mut self.chunks);
-            chunks.chunks.drain(..dropped as usize);
-            chunks.first += dropped;
+        while self.first_chunk < locate(change).0.min(self.open_chunk()) {
+            Arc::make_mut(&mut self.packed).pop_front();
+            self.first_chunk += 1;
         }
     }
 
-    fn extend_to(&mut self, change: u64) {
-        let wanted = change / CHUNK_CHANGES;
-        while self.chunks.first + self.chunks.chunks.len() as u64 <= wanted {
-            let words = (0..CHUNK_CHANGES as usize * WORDS).map(|_| AtomicU64::new(0)).collect();
-            let value_bytes = (0..CHUNK_CHANGES).map(|_| AtomicU32::new(0)).collect();
-            Arc::make_mut(&mut self.chunks).chunks.push(Chunk { words, value_bytes });
-        }
+    /// Computes the jump of a change that replaces `replaced`, as a distance from `replaced`, and the depth of the change.
+    fn jump_over(&self, replaced: u64) -> (u64, u64) {
+        let Some(first) = self.link(replaced) else { return (0, 1) };
+        let Some((near, second)) = first.jump().and_then(|near| Some((near, self.link(near)?)))
+        else {
+            return (0, first.depth + 1);
+        };
+        let far = second.jump().unwrap_or(near);
+        let far_depth = self.link(far).map_or(0, |link| link.depth);
+        // Two jumps of equal length are combined into one.
+        let is_even = first.depth - second.depth == second.depth - far_depth;
+        (if is_even { replaced - far } else { 0 }, first.depth + 1)
     }
 
-    fn entry(&self, change: u64) -> Option<(&[AtomicU64; WORDS], &AtomicU32)> {
-        let place = (change / CHUNK_CHANGES).checked_sub(self.chunks.first)?;
-        let chunk = self.chunks.chunks.get(usize::try_from(place).ok()?)?;
-        let index = (change % CHUNK_CHANGES) as usize;
-        Some((chunk.words.as_chunks().0.get(index)?, chunk.value_bytes.get(index)?))
+    fn open_chunk(&self) -> u64 {
+        self.first_chunk + self.packed.len() as u64
+    }
+
+    /// Makes the chunk of a change the open one, and returns the position of the change in that chunk.
+    fn open_at(&mut self, change: u64) -> usize {
+        let (chunk, index) = locate(change);
+        while self.open_chunk() < chunk {
+            let shared = (self.shared_count == CHUNK_CHANGES).then(|| self.take_shared());
+            let full = self.open.take().unwrap_or_else(|| Arc::new(OpenChunk::new()));
+            Arc::make_mut(&mut self.packed).push_back(Arc::new(full.pack(shared)));
+            self.take_shared();
+        }
+        // A transaction that filled chunks was rolled back.
+        while self.open_chunk() > chunk {
+            let last = Arc::make_mut(&mut self.packed).pop_back();
+            let last = last.expect("only published changes are cut off");
+            self.open = (self.open_chunk() == chunk).then(|| Arc::new(last.unpack()));
+            self.take_shared();
+        }
+        if index < self.shared_count {
+            self.take_shared();
+        }
+        index
+    }
+
+    fn take_shared(&mut self) -> Vec<SharedHeads> {
+        self.shared_count = 0;
+        std::mem::take(&mut self.shared)
     }
 }
 
-/// The distance of a jump, or 0 for no jump if it is too long to store.
-fn jump_distance(change: u64, target: u64) -> u64 {
-    Some(change - target).filter(|distance| *distance <= JUMP_MAX).unwrap_or(0)
+/// The number of the chunk that has a change, and the position of the change in that chunk.
+fn locate(change: u64) -> (u64, usize) {
+    (change / CHUNK_CHANGES as u64, (change % CHUNK_CHANGES as u64) as usize)
 }
 
 #[cfg(test)]
 mod tests {
+    use kvorum_types::KeyRange;
+
+    use super::super::{Key, Tree};
     use super::*;
 
     /// The history of one key changed at main revisions 2, 3, 4 and so on, with a change of another key after each.
@@ -202,7 +185,7 @@ mod tests {
         for n in 0..length {
             let (change, main) = (2 * n, n as i64 + 2);
             let is_tombstone = n % 5 == 4;
-            history.record(change, is_tombstone, head.as_ref());
+            history.record(change, is_tombstone, head);
             history.record(change + 1, false, None);
             head = Some(match is_tombstone {
                 true => Head::tombstone(main, change),
@@ -215,9 +198,9 @@ mod tests {
     #[test]
     fn every_old_version_is_found() {
         let (history, head) = long_history(5000);
-        assert_eq!(history.at(&head, 1), None);
+        assert_eq!(history.at(head, 1), None);
         for at in 2..=5001 {
-            let found = history.at(&head, at).unwrap();
+            let found = history.at(head, at).unwrap();
             let n = at - 2;
             assert_eq!((found.main, found.change()), (at, 2 * n as u64));
             assert_eq!(found.is_tombstone(), n % 5 == 4);
@@ -236,7 +219,7 @@ mod tests {
                 // This repeats the loop of `at` to count its steps.
                 let link = history.link(at_head.change()).unwrap();
                 let near = link.replaced.unwrap();
-                let far = link.jump.and_then(|jump| history.link(jump)).and_then(|l| l.replaced);
+                let far = link.jump().and_then(|jump| history.link(jump)).and_then(|l| l.replaced);
                 at_head = far.filter(|far| near.main > at && far.main > at).unwrap_or(near);
                 steps += 1;
             }
@@ -252,14 +235,48 @@ mod tests {
         history.cut_off_before(20_000);
         assert_eq!(history.link(2), None);
         for at in [10_002, 10_003, 15_000, 20_001] {
-            assert_eq!(history.at(&head, at).map(|found| found.main), Some(at));
+            assert_eq!(history.at(head, at).map(|found| found.main), Some(at));
         }
-        assert_eq!(
-            pinned.at(&head, 7).map(|found| found.main),
-            Some(7),
-            "a pinned table keeps all"
-        );
-        history.record(40_000, false, Some(&head));
+        assert_eq!(pinned.at(head, 7).map(|found| found.main), Some(7), "a pinned table keeps all");
+        history.record(40_000, false, Some(head));
         assert_eq!(history.link(40_000).unwrap().replaced, Some(head));
+    }
+
+    /// Deletes the live keys of a tree. Returns the heads that the tombstones replace.
+    fn delete_all(tree: &mut Tree, history: &mut History, first_change: u64) -> Vec<Head> {
+        let mut replaced = Vec::new();
+        while let Some(first) = tree.first_live(&KeyRange::all()).map(Key::to_vec) {
+            let change = first_change + replaced.len() as u64;
+            let tombstone = Head::tombstone(1 << 20, change);
+            let deletion = tree.delete_range_in_leaf(&first, &KeyRange::all(), tombstone);
+            history.record_deletion(change, &deletion);
+            replaced.extend(deletion.iter().map(|(_, head)| head));
+        }
+        replaced
+    }
+
+    #[test]
+    fn the_entries_of_a_large_delete_are_found_also_after_a_rollback() {
+        let mut tree = Tree::default();
+        for number in 0..10_000u64 {
+            let main = number as i64 + 2;
+            let head = match number % 7 {
+                0 => Head::tombstone(main, number),
+                _ => Head::live(main, main, 1, number, number as u32),
+            };
+            tree.update(&(number * 7919 % 10_000).to_be_bytes(), |_| head);
+        }
+        let mut history = History::starting_at(10_000);
+        // Each delete is rolled back, and the next one begins elsewhere in a chunk.
+        for first_change in [10_000, 10_241, 10_240, 18_500, 10_000] {
+            (10_000..first_change).for_each(|change| history.record(change, false, None));
+            let replaced = delete_all(&mut tree.clone(), &mut history, first_change);
+            for (change, head) in (first_change..).zip(replaced) {
+                let link = history.link(change).unwrap();
+                assert_eq!((link.is_tombstone, link.replaced), (true, Some(head)), "{change}");
+            }
+            let mut before = (10_000..first_change).map(|change| history.link(change).unwrap());
+            assert!(before.all(|link| link.replaced.is_none()));
+        }
     }
 }

@@ -1,56 +1,58 @@
 //! The leaves of the B+tree.
 
+use std::ops::Range;
 use std::sync::Arc;
 
-use super::Head;
-use super::packed::{Packed, SPARE, make_space, with_space};
+use super::head::{Head, Heads};
+use super::keys::Keys;
+use super::summary::Summary;
 
 /// The most keys in a leaf. Copying a leaf costs its size, while smaller leaves would need more nodes.
 pub(super) const LEAF_KEYS_MAX: usize = 64;
 const LEAF_KEYS_MIN: usize = LEAF_KEYS_MAX / 4;
 const LEAF_KEY_BYTES_MAX: usize = 4 << 10;
 
-/// A sorted list of keys, each with its newest change.
-#[derive(Debug, Default)]
+const _: () = assert!(LEAF_KEYS_MAX <= u64::BITS as usize, "`Places` has a bit for each key");
+
+/// A sorted list of keys, each with its newest change. A clone shares both lists until it changes one.
+#[derive(Clone, Debug, Default)]
 pub(super) struct Leaf {
-    /// Shared with the copies of this leaf in which only heads have changed.
-    pub keys: Arc<Packed>,
-    pub heads: Vec<Head>,
+    pub keys: Arc<Keys>,
+    pub heads: Heads,
 }
 
-impl Clone for Leaf {
-    fn clone(&self) -> Leaf {
-        Leaf { keys: self.keys.clone(), heads: with_space(&self.heads, SPARE) }
-    }
-}
+/// A set of positions in a leaf. As an iterator it returns them in ascending order.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub(super) struct Places(u64);
 
 impl Leaf {
     pub fn len(&self) -> usize {
         self.heads.len()
     }
 
-    pub fn live_count(&self) -> u64 {
-        self.heads.iter().map(Head::live_count).sum()
+    #[inline]
+    pub fn head(&self, place: usize) -> Head {
+        Head::from_row(self.heads.get(place))
+    }
+
+    /// The summary of the keys at these positions.
+    pub fn summary(&self, places: impl Iterator<Item = usize>) -> Summary {
+        places.map(|place| Summary::of(self.keys.get(place).len(), self.head(place))).sum()
     }
 
     pub fn is_full(&self) -> bool {
-        let is_heavy = self.keys.bytes_len() >= LEAF_KEY_BYTES_MAX && self.len() >= 2;
+        let is_heavy = self.keys.stored_bytes() >= LEAF_KEY_BYTES_MAX && self.len() >= 2;
         self.len() >= LEAF_KEYS_MAX || is_heavy
     }
 
     pub fn is_small(&self) -> bool {
-        self.len() < LEAF_KEYS_MIN && self.keys.bytes_len() < LEAF_KEY_BYTES_MAX / 4
+        self.len() < LEAF_KEYS_MIN && self.keys.stored_bytes() < LEAF_KEY_BYTES_MAX / 4
     }
 
-    pub fn set(&mut self, key: &[u8], head: Head) {
-        match self.keys.search(key) {
-            Ok(place) => self.heads[place] = head,
-            Err(place) => {
-                Arc::make_mut(&mut self.keys).insert(place, key);
-                make_space(&mut self.heads, 1, SPARE);
-                self.heads.insert(place, head);
-            }
-        }
+    /// Inserts a key at its position.
+    pub fn insert(&mut self, place: usize, key: &[u8], head: Head) {
+        Arc::make_mut(&mut self.keys).insert(place, key);
+        self.heads.insert(place, head.to_row());
     }
 
     pub fn remove(&mut self, key: &[u8]) {
@@ -60,30 +62,67 @@ impl Leaf {
         }
     }
 
-    /// Splits off the upper part, and returns it with the separator between the two parts. If `key` sorts after all
-    /// others, this leaf stays nearly full, since keys often arrive in order.
-    pub fn split(&mut self, key: &[u8]) -> (Leaf, Vec<u8>) {
-        let last = self.len() - 1;
-        let place = if key > self.keys.get(last) { last } else { self.len() / 2 };
-        self.split_at(place)
+    /// Gives the keys at these positions tombstones, whose change numbers count up from `first_change`.
+    pub fn delete(&mut self, places: Places, main: i64, first_change: u64) {
+        let tombstones = places.zip(first_change..);
+        let tombstones = tombstones.map(|(place, change)| (place, Head::tombstone(main, change)));
+        if places.len() == 1 {
+            return tombstones.for_each(|(place, head)| self.heads.set(place, head.to_row()));
+        }
+        // A new table is narrower: if all keys are deleted, a tombstone takes one byte.
+        let mut rows = self.heads.rows();
+        tombstones.for_each(|(place, head)| rows[place] = head.to_row());
+        self.heads = Heads::of(&rows);
     }
 
-    pub fn split_at(&mut self, place: usize) -> (Leaf, Vec<u8>) {
-        let separator = separator(self.keys.get(place - 1), self.keys.get(place)).to_vec();
-        let keys = Arc::new(Arc::make_mut(&mut self.keys).split_off(place));
-        let upper = Leaf { keys, heads: self.heads.split_off(place) };
-        self.heads.shrink_to_fit();
+    /// The position at which to split this leaf before `key` is inserted. If `key` sorts after all others, the leaf stays
+    /// nearly full, because keys often arrive in order.
+    pub fn split_place(&self, key: &[u8]) -> usize {
+        if self.keys.count_below(key) == self.len() { self.len() - 1 } else { self.len() / 2 }
+    }
+
+    /// Splits off the keys from a position on, and returns them with the shortest separator between the two parts.
+    pub fn split_off(&mut self, place: usize) -> (Leaf, Vec<u8>) {
+        let first_upper = self.keys.get(place);
+        let mut separator = first_upper.to_vec();
+        separator.truncate(self.keys.get(place - 1).common_bytes(first_upper) + 1);
+        let rows = self.heads.rows();
+        let part = |places: Range<usize>| Leaf {
+            keys: Arc::new(Keys::of(self.keys.slice(places.clone()))),
+            heads: Heads::of(&rows[places]),
+        };
+        let upper = part(place..self.len());
+        *self = part(0..place);
         (upper, separator)
     }
 
-    pub fn append(&mut self, other: &Leaf) {
-        Arc::make_mut(&mut self.keys).append(&other.keys);
-        self.heads.extend_from_slice(&other.heads);
+    /// Appends the keys of the next leaf.
+    pub fn append(&mut self, next: &Leaf) {
+        self.keys = Arc::new(Keys::of(self.keys.iter().chain(next.keys.iter())));
+        self.heads = Heads::of(&[self.heads.rows(), next.heads.rows()].concat());
     }
 }
 
-/// The shortest string `s` with `low < s <= high`, given `low < high`.
-fn separator<'a>(low: &[u8], high: &'a [u8]) -> &'a [u8] {
-    let shared = low.iter().zip(high).take_while(|(a, b)| a == b).count();
-    &high[..=shared]
+impl FromIterator<usize> for Places {
+    fn from_iter<I: IntoIterator<Item = usize>>(places: I) -> Places {
+        Places(places.into_iter().fold(0, |bits, place| bits | 1 << place))
+    }
 }
+
+impl Iterator for Places {
+    type Item = usize;
+
+    #[inline]
+    fn next(&mut self) -> Option<usize> {
+        let place = (self.0 != 0).then(|| self.0.trailing_zeros())?;
+        self.0 ^= 1 << place;
+        Some(place as usize)
+    }
+
+    fn size_hint(&self) -> (usize, Option<usize>) {
+        let count = self.0.count_ones() as usize;
+        (count, Some(count))
+    }
+}
+
+impl ExactSizeIterator for Places {}

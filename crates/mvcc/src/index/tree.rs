@@ -1,376 +1,259 @@
 //! A copy-on-write B+tree from keys to their newest changes.
 //!
 //! Nodes are shared between the writer's tree and published trees. A change copies the shared nodes on its path and
-//! modifies the others in place, so a node is copied only once per batch. Branches store the number of live keys below
-//! each child, so counting a range takes O(log n).
+//! modifies the others in place, so a node is copied only once per batch. A branch has a [`Summary`] of each child, so
+//! counting or measuring a range takes O(log n).
 //!
-//! Nodes are split and joined on the way down, before they are entered, so an operation never has to go back up. A
-//! branch has few children because copying it updates the reference count of each.
+//! Nodes are split and joined on the way down, before they are entered, so an operation never has to go back up.
 
+use std::iter::Peekable;
 use std::ops::ControlFlow;
-use std::sync::Arc;
 
-use kvorum_types::{KeyRange, RangeEnd};
+use kvorum_types::KeyRange;
 
 use super::Head;
-use super::leaf::{LEAF_KEYS_MAX, Leaf};
-use super::packed::Packed;
+use super::deletion::Deletion;
+use super::keys::{Key, Keys};
+use super::leaf::{Leaf, Places};
+use super::node::{Branch, Node, Subtree};
+use super::summary::Summary;
+use super::walk::{Direction, Step, Walk};
 
-const BRANCH_CHILDREN_MAX: usize = 24;
-const BRANCH_CHILDREN_MIN: usize = BRANCH_CHILDREN_MAX / 4;
-
-const _: () = assert!(BRANCH_CHILDREN_MIN >= 2 && LEAF_KEYS_MAX >= 8);
+/// The most levels. Every branch but the root has at least five children, so no memory holds a higher tree.
+const HEIGHT_MAX: usize = 20;
 
 /// The tree. A clone is an immutable snapshot and costs one reference count.
 #[derive(Clone, Debug)]
 pub(crate) struct Tree {
-    root: Child,
+    root: Subtree,
 }
 
-#[derive(Clone, Debug)]
-enum Node {
-    Leaf(Leaf),
-    Branch(Branch),
-}
-
-/// The children in order. `separators[i]` is above all keys of child `i` and not above any key of child `i + 1`.
-#[derive(Clone, Debug)]
-struct Branch {
-    /// Shared with the copies of this branch that have as many children.
-    separators: Arc<Packed>,
-    children: Vec<Child>,
-}
-
-#[derive(Clone, Debug)]
-struct Child {
-    node: Arc<Node>,
-    live_count: u64,
+/// A leaf that is about to change, and the summaries that include it.
+struct LeafEdit<'a> {
+    leaf: &'a mut Leaf,
+    summaries: [Option<&'a mut Summary>; HEIGHT_MAX],
 }
 
 impl Default for Tree {
     fn default() -> Tree {
-        let node = Arc::new(Node::Leaf(Leaf::default()));
-        Tree { root: Child { node, live_count: 0 } }
+        Tree { root: Subtree::new(Node::Leaf(Leaf::default())) }
     }
 }
 
 impl Tree {
     /// The number of live keys.
     pub fn live_count(&self) -> u64 {
-        self.root.live_count
+        self.root.summary.live_count
     }
 
     /// The newest change of a key, which may be a tombstone.
-    pub fn get(&self, key: &[u8]) -> Option<&Head> {
-        let mut node = self.root.node.as_ref();
+    pub fn get(&self, key: &[u8]) -> Option<Head> {
+        let mut node = self.root.node();
         loop {
             match node {
-                Node::Leaf(leaf) => {
-                    return leaf.keys.search(key).ok().map(|place| &leaf.heads[place]);
-                }
-                Node::Branch(branch) => node = &branch.children[branch.place_of(key)].node,
+                Node::Leaf(leaf) => return Some(leaf.head(leaf.keys.search(key).ok()?)),
+                Node::Branch(branch) => node = branch.children[branch.place_of(key)].node(),
             }
         }
     }
 
-    /// Replaces the newest change of a key by the result of `replace`, and returns the old and the new one. For a key
-    /// that stays live this takes one descent.
+    /// Starts a walk over a range.
+    pub fn walk<'r>(&self, range: &'r KeyRange, direction: Direction) -> Walk<'_, 'r> {
+        Walk::new(&self.root, range, direction)
+    }
+
+    /// Visits the keys of a range in order, deleted ones included, until `visit` returns `Break`. It passes over the subtrees
+    /// for which `enters` is false.
+    pub fn visit<'a>(
+        &'a self,
+        range: &KeyRange,
+        enters: impl Fn(&Summary) -> bool,
+        mut visit: impl FnMut(Key<'a>, Head) -> ControlFlow<()>,
+    ) {
+        let mut walk = self.walk(range, Direction::Ascending);
+        while let Some(step) = walk.next() {
+            match step {
+                Step::Subtree(subtree) if enters(&subtree.summary) => walk.enter(subtree),
+                Step::Key(key, head) if visit(key, head).is_break() => return,
+                Step::Subtree(_) | Step::Key(..) => {}
+            }
+        }
+    }
+
+    /// The summary of the first `limit` live keys of a range.
+    pub fn summary(&self, range: &KeyRange, limit: u64) -> Summary {
+        let mut sum = Summary::EMPTY;
+        let mut walk = self.walk(range, Direction::Ascending);
+        while sum.live_count < limit
+            && let Some(step) = walk.next()
+        {
+            match step {
+                Step::Key(key, head) => sum += Summary::of(key.len(), head),
+                Step::Subtree(subtree) if subtree.summary.live_count > limit - sum.live_count => {
+                    walk.enter(subtree);
+                }
+                Step::Subtree(subtree) => sum += subtree.summary,
+            }
+        }
+        sum
+    }
+
+    /// The first live key of a range.
+    pub fn first_live(&self, range: &KeyRange) -> Option<Key<'_>> {
+        let mut first = None;
+        let has_live_keys = |summary: &Summary| summary.live_count > 0;
+        self.visit(range, has_live_keys, |key, head| {
+            if head.is_tombstone() {
+                return ControlFlow::Continue(());
+            }
+            first = Some(key);
+            ControlFlow::Break(())
+        });
+        first
+    }
+
+    /// Replaces the newest change of a key by the result of `replace`, and returns the old and the new one. This takes one
+    /// descent, unless a new key finds its leaf full.
     pub fn update(
         &mut self,
         key: &[u8],
-        replace: impl FnOnce(Option<&Head>) -> Head,
+        replace: impl FnOnce(Option<Head>) -> Head,
     ) -> (Option<Head>, Head) {
-        let mut node = Arc::make_mut(&mut self.root.node);
-        let found = loop {
-            match node {
-                Node::Leaf(leaf) => {
-                    break leaf.keys.search(key).ok().map(|place| &mut leaf.heads[place]);
-                }
-                Node::Branch(branch) => {
-                    let place = branch.place_of(key);
-                    node = Arc::make_mut(&mut branch.children[place].node);
-                }
-            }
-        };
-        let old = found.as_deref().copied();
-        let head = replace(old.as_ref());
-        match found {
-            Some(found) if found.live_count() == head.live_count() => *found = head,
-            // The counts on the path change, and a node may have to be split.
-            _ => self.set(key, head, old.as_ref()),
+        let mut edit = self.edit_leaf(key);
+        let mut found = edit.leaf.keys.search(key);
+        while found.is_err() && edit.leaf.is_full() {
+            self.split_path(key);
+            edit = self.edit_leaf(key);
+            found = edit.leaf.keys.search(key);
         }
+        let old = found.ok().map(|place| edit.leaf.head(place));
+        let head = replace(old);
+        match found {
+            Ok(place) => edit.leaf.heads.set(place, head.to_row()),
+            Err(place) => edit.leaf.insert(place, key, head),
+        }
+        let removed = old.map_or(Summary::EMPTY, |old| Summary::of(key.len(), old));
+        edit.finish(removed, Summary::of(key.len(), head));
         (old, head)
     }
 
-    /// Sets the newest change of a key. `old` must be the current result of [`Tree::get`].
-    pub fn set(&mut self, key: &[u8], head: Head, old: Option<&Head>) {
-        debug_assert_eq!(self.get(key), old, "the old head is the present one");
-        let old_live_count = old.map_or(0, Head::live_count);
-        let is_new = old.is_none();
-        if is_new && self.root.node.is_full() {
-            self.grow(key);
-        }
-        let mut child = &mut self.root;
-        loop {
-            child.live_count = child.live_count - old_live_count + head.live_count();
-            match Arc::make_mut(&mut child.node) {
-                Node::Leaf(leaf) => return leaf.set(key, head),
-                Node::Branch(branch) => {
-                    let mut place = branch.place_of(key);
-                    if is_new && branch.children[place].node.is_full() {
-                        branch.split_child(place, key);
-                        place = branch.place_of(key);
-                    }
-                    child = &mut branch.children[place];
-                }
-            }
-        }
+    /// Deletes the live keys of a range that are in the same leaf as the key `first`. Their tombstones get the main revision
+    /// and the change number of `tombstone`, and the following change numbers.
+    pub fn delete_range_in_leaf(
+        &mut self,
+        first: &[u8],
+        range: &KeyRange,
+        tombstone: Head,
+    ) -> Deletion {
+        self.delete_in_leaf(first, tombstone, |keys| keys.places_in(range).collect())
     }
 
-    /// Removes a key. `old` must be the current result of [`Tree::get`].
-    pub fn remove(&mut self, key: &[u8], old: &Head) {
+    /// Like [`Tree::delete_range_in_leaf`], for the next keys of a sorted list. None if the list is at its end.
+    pub fn delete_keys_in_leaf<'k>(
+        &mut self,
+        list: &mut Peekable<impl Iterator<Item = &'k [u8]>>,
+        tombstone: Head,
+    ) -> Option<Deletion> {
+        let first = list.next()?;
+        Some(self.delete_in_leaf(first, tombstone, |keys| {
+            let following = std::iter::from_fn(|| {
+                let place = keys.search(list.peek()?).ok()?;
+                list.next();
+                Some(place)
+            });
+            keys.search(first).into_iter().chain(following).collect()
+        }))
+    }
+
+    fn delete_in_leaf(
+        &mut self,
+        first: &[u8],
+        tombstone: Head,
+        choose: impl FnOnce(&Keys) -> Places,
+    ) -> Deletion {
+        let edit = self.edit_leaf(first);
+        let before = edit.leaf.clone();
+        let is_live = |place: &usize| !before.head(*place).is_tombstone();
+        let places: Places = choose(&before.keys).filter(is_live).collect();
+        edit.leaf.delete(places, tombstone.main, tombstone.change());
+        edit.finish(before.summary(places), Summary::of(0, tombstone));
+        Deletion { before, places }
+    }
+
+    /// Removes a key from the tree. `old` must be the current result of [`Tree::get`].
+    pub fn remove(&mut self, key: &[u8], old: Head) {
         debug_assert_eq!(self.get(key), Some(old), "the old head is the present one");
-        let mut child = &mut self.root;
+        let mut subtree = &mut self.root;
         loop {
-            child.live_count -= old.live_count();
-            match Arc::make_mut(&mut child.node) {
-                Node::Leaf(leaf) => {
-                    leaf.remove(key);
-                    break;
-                }
-                Node::Branch(branch) => {
-                    let mut place = branch.place_of(key);
-                    if branch.children[place].node.is_small() && branch.children.len() > 1 {
-                        branch.join_child(place);
-                        place = branch.place_of(key);
-                    }
-                    child = &mut branch.children[place];
-                }
+            let (node, summary) = subtree.edit();
+            *summary -= Summary::of(key.len(), old);
+            let branch = match node {
+                Node::Leaf(leaf) => break leaf.remove(key),
+                Node::Branch(branch) => branch,
+            };
+            let mut place = branch.place_of(key);
+            if branch.children[place].node().is_small() && branch.children.len() > 1 {
+                branch.join_child(place);
+                place = branch.place_of(key);
             }
+            subtree = &mut branch.children[place];
         }
         self.shrink();
     }
 
-    /// Adds a level above a full root.
-    fn grow(&mut self, key: &[u8]) {
-        let mut branch = Branch { separators: Arc::default(), children: vec![self.root.clone()] };
-        // Drop the other reference to the root node, so that the split need not copy it.
-        self.root.node = Arc::new(Node::Leaf(Leaf::default()));
-        branch.split_child(0, key);
-        self.root.node = Arc::new(Node::Branch(branch));
+    /// Finds the leaf that a key belongs to, and copies the shared nodes on the way.
+    #[inline]
+    fn edit_leaf(&mut self, key: &[u8]) -> LeafEdit<'_> {
+        let mut summaries = [const { None }; HEIGHT_MAX];
+        let mut subtree = &mut self.root;
+        for level in 0..HEIGHT_MAX {
+            let (node, summary) = subtree.edit();
+            summaries[level] = Some(summary);
+            match node {
+                Node::Leaf(leaf) => return LeafEdit { leaf, summaries },
+                Node::Branch(branch) => {
+                    let place = branch.place_of(key);
+                    subtree = &mut branch.children[place];
+                }
+            }
+        }
+        unreachable!("the tree has more than {HEIGHT_MAX} levels")
+    }
+
+    /// Splits the full nodes on the path to a key that is about to be inserted.
+    fn split_path(&mut self, key: &[u8]) {
+        if self.root.node().is_full() {
+            let old_root = std::mem::take(self).root;
+            self.root = Subtree::new(Node::Branch(Branch::above(old_root)));
+        }
+        let mut subtree = &mut self.root;
+        while let (Node::Branch(branch), _) = subtree.edit() {
+            let mut place = branch.place_of(key);
+            if branch.children[place].node().is_full() {
+                branch.split_child(place, key);
+                place = branch.place_of(key);
+            }
+            subtree = &mut branch.children[place];
+        }
     }
 
     /// Removes levels at the top that have only one child.
     fn shrink(&mut self) {
-        while let Node::Branch(branch) = self.root.node.as_ref()
+        while let Node::Branch(branch) = self.root.node()
             && let [only] = branch.children.as_slice()
         {
             self.root = only.clone();
         }
     }
-
-    /// The number of live keys in a range.
-    pub fn count(&self, range: &KeyRange) -> u64 {
-        if range.is_empty() {
-            return 0;
-        }
-        match &range.end {
-            RangeEnd::Point => self.get(&range.start).map_or(0, Head::live_count),
-            RangeEnd::Unbounded => self.live_count() - self.live_count_below(&range.start),
-            RangeEnd::Before(end) => {
-                self.live_count_below(end) - self.live_count_below(&range.start)
-            }
-        }
-    }
-
-    /// The number of live keys that sort below `key`.
-    fn live_count_below(&self, key: &[u8]) -> u64 {
-        let mut below = 0;
-        let mut node = self.root.node.as_ref();
-        loop {
-            match node {
-                Node::Leaf(leaf) => {
-                    let place = leaf.keys.search(key).unwrap_or_else(|place| place);
-                    return below + leaf.heads[..place].iter().map(Head::live_count).sum::<u64>();
-                }
-                Node::Branch(branch) => {
-                    let place = branch.place_of(key);
-                    below += branch.children[..place].iter().map(|c| c.live_count).sum::<u64>();
-                    node = &branch.children[place].node;
-                }
-            }
-        }
-    }
-
-    /// Visits the keys of a range in order, deleted ones included, until `visit` returns `Break`.
-    pub fn visit<'a>(
-        &'a self,
-        range: &KeyRange,
-        mut visit: impl FnMut(&'a [u8], &'a Head) -> ControlFlow<()>,
-    ) {
-        let mut path: Vec<std::slice::Iter<'a, Child>> = Vec::new();
-        let (mut leaf, first) = self.descend(&range.start, &mut path);
-        let mut first = Some(first);
-        loop {
-            for place in first.take().unwrap_or(0)..leaf.len() {
-                let key = leaf.keys.get(place);
-                if !range.contains(key) || visit(key, &leaf.heads[place]).is_break() {
-                    return;
-                }
-            }
-            match next_leaf(&mut path) {
-                Some(next) => leaf = next,
-                None => return,
-            }
-        }
-    }
-
-    /// Finds the first key at or above `key`, as a leaf and a position, and stores the path to the following leaves.
-    fn descend<'a>(
-        &'a self,
-        key: &[u8],
-        path: &mut Vec<std::slice::Iter<'a, Child>>,
-    ) -> (&'a Leaf, usize) {
-        let mut node = self.root.node.as_ref();
-        loop {
-            match node {
-                Node::Leaf(leaf) => {
-                    return (leaf, leaf.keys.search(key).unwrap_or_else(|place| place));
-                }
-                Node::Branch(branch) => {
-                    let place = branch.place_of(key);
-                    path.push(branch.children[place + 1..].iter());
-                    node = &branch.children[place].node;
-                }
-            }
-        }
-    }
 }
 
-/// Advances `path` to the next leaf.
-fn next_leaf<'a>(path: &mut Vec<std::slice::Iter<'a, Child>>) -> Option<&'a Leaf> {
-    let mut node = loop {
-        match path.last_mut()?.next() {
-            Some(child) => break child.node.as_ref(),
-            None => {
-                path.pop();
-            }
-        }
-    };
-    loop {
-        match node {
-            Node::Leaf(leaf) => return Some(leaf),
-            Node::Branch(branch) => {
-                let mut children = branch.children.iter();
-                // A branch always has children.
-                node = children.next()?.node.as_ref();
-                path.push(children);
-            }
-        }
-    }
-}
-
-impl Node {
-    fn is_full(&self) -> bool {
-        match self {
-            Node::Leaf(leaf) => leaf.is_full(),
-            Node::Branch(branch) => branch.children.len() >= BRANCH_CHILDREN_MAX,
-        }
-    }
-
-    fn is_small(&self) -> bool {
-        match self {
-            Node::Leaf(leaf) => leaf.is_small(),
-            Node::Branch(branch) => branch.children.len() < BRANCH_CHILDREN_MIN,
-        }
-    }
-
-    fn live_count(&self) -> u64 {
-        match self {
-            Node::Leaf(leaf) => leaf.live_count(),
-            Node::Branch(branch) => branch.children.iter().map(|child| child.live_count).sum(),
-        }
-    }
-}
-
-impl Branch {
-    /// The position of the child that a key belongs to.
-    fn place_of(&self, key: &[u8]) -> usize {
-        match self.separators.search(key) {
-            Ok(place) => place + 1,
-            Err(place) => place,
-        }
-    }
-
-    fn separators_mut(&mut self) -> &mut Packed {
-        Arc::make_mut(&mut self.separators)
-    }
-
-    /// Splits a full child in two. `key` is the key about to be inserted.
-    fn split_child(&mut self, place: usize, key: &[u8]) {
-        let child = &mut self.children[place];
-        let (upper, separator) = match Arc::make_mut(&mut child.node) {
-            Node::Leaf(leaf) => {
-                let (upper, separator) = leaf.split(key);
-                (Node::Leaf(upper), separator)
-            }
-            Node::Branch(branch) => {
-                let is_at_end = branch.place_of(key) + 1 == branch.children.len();
-                let count = branch.children.len();
-                let (upper, separator) =
-                    branch.split_at(if is_at_end { count * 3 / 4 } else { count / 2 });
-                (Node::Branch(upper), separator)
-            }
-        };
-        self.insert_upper(place, upper, &separator);
-    }
-
-    /// Inserts the part that was split off child `place` after it.
-    fn insert_upper(&mut self, place: usize, upper: Node, separator: &[u8]) {
-        let live_count = upper.live_count();
-        self.children[place].live_count -= live_count;
-        self.separators_mut().insert(place, separator);
-        self.children.insert(place + 1, Child { node: Arc::new(upper), live_count });
-    }
-
-    fn split_at(&mut self, place: usize) -> (Branch, Vec<u8>) {
-        let children = self.children.split_off(place);
-        let separators = Arc::new(self.separators_mut().split_off(place));
-        let separator = self.separators.get(place - 1).to_vec();
-        self.separators_mut().remove(place - 1);
-        (Branch { separators, children }, separator)
-    }
-
-    /// Joins a small child with a neighbour, or balances the two if their content does not fit into one node.
-    fn join_child(&mut self, place: usize) {
-        let lower = if place + 1 < self.children.len() { place } else { place - 1 };
-        let upper = self.children.remove(lower + 1);
-        let separator = self.separators.get(lower).to_vec();
-        self.separators_mut().remove(lower);
-        let child = &mut self.children[lower];
-        child.live_count += upper.live_count;
-        let split = match (Arc::make_mut(&mut child.node), upper.node.as_ref()) {
-            (Node::Leaf(lower), Node::Leaf(upper)) => {
-                lower.append(upper);
-                lower.is_full().then(|| {
-                    let (upper, separator) = lower.split_at(lower.len() / 2);
-                    (Node::Leaf(upper), separator)
-                })
-            }
-            (Node::Branch(lower), Node::Branch(upper)) => {
-                let separators = lower.separators_mut();
-                separators.insert(separators.len(), &separator);
-                separators.append(&upper.separators);
-                lower.children.extend_from_slice(&upper.children);
-                (lower.children.len() >= BRANCH_CHILDREN_MAX).then(|| {
-                    let (upper, separator) = lower.split_at(lower.children.len() / 2);
-                    (Node::Branch(upper), separator)
-                })
-            }
-            _ => unreachable!("all leaves of a tree are at one depth"),
-        };
-        if let Some((upper, separator)) = split {
-            self.insert_upper(lower, upper, &separator);
+impl LeafEdit<'_> {
+    /// Updates the summaries after the leaf was changed.
+    #[inline]
+    fn finish(self, removed: Summary, added: Summary) {
+        for summary in self.summaries.into_iter().map_while(|summary| summary) {
+            *summary -= removed;
+            *summary += added;
         }
     }
 }
@@ -381,69 +264,128 @@ mod tests {
 
     use bytes::Bytes;
     use kvorum_random::Random;
+    use kvorum_types::RangeEnd;
 
+    use super::super::leaf::LEAF_KEYS_MAX;
     use super::*;
 
-    fn content(tree: &Tree, range: &KeyRange) -> Vec<(Vec<u8>, Head)> {
+    type Model = BTreeMap<Vec<u8>, Head>;
+
+    const KEY_COUNT: u64 = 3000;
+
+    fn key(number: u64) -> Vec<u8> {
+        // Lengths vary, a few keys are very long, and some share a prefix that is longer than a node stores.
+        let folder = if number.is_multiple_of(3) { vec![b'f'; 300] } else { Vec::new() };
+        let tail = if number.is_multiple_of(100) { 3000 } else { number as usize % 30 };
+        [folder, format!("key-{number}").into_bytes(), vec![b'x'; tail]].concat()
+    }
+
+    fn random_range(random: &mut Random) -> KeyRange {
+        let start = Bytes::from(key(random.below(KEY_COUNT)));
+        let end = match random.below(5) {
+            0 => RangeEnd::Point,
+            1 => RangeEnd::Unbounded,
+            _ => RangeEnd::Before(key(random.below(KEY_COUNT)).into()),
+        };
+        KeyRange { start, end }
+    }
+
+    /// Walks over all keys of a range, and checks the summary of each subtree on the way.
+    fn content(tree: &Tree, range: &KeyRange, direction: Direction) -> Vec<(Vec<u8>, Head)> {
         let mut found = Vec::new();
-        tree.visit(range, |key, head| {
-            found.push((key.to_vec(), *head));
-            ControlFlow::Continue(())
-        });
+        let mut walk = tree.walk(range, direction);
+        while let Some(step) = walk.next() {
+            match step {
+                Step::Key(key, head) => found.push((key.to_vec(), head)),
+                Step::Subtree(subtree) => {
+                    let exact = Subtree::new(subtree.node().clone()).summary;
+                    let mut widened = subtree.summary;
+                    widened -= exact;
+                    widened += exact;
+                    assert_eq!(widened, subtree.summary, "the bounds include all keys");
+                    assert_eq!(totals(subtree.summary), totals(exact));
+                    walk.enter(subtree);
+                }
+            }
+        }
         found
     }
 
-    fn check(tree: &Tree, model: &BTreeMap<Vec<u8>, Head>, random: &mut Random) {
-        let whole: Vec<_> = model.iter().map(|(key, head)| (key.clone(), *head)).collect();
-        assert_eq!(content(tree, &KeyRange::all()), whole);
-        let live = |keys: &mut dyn Iterator<Item = (&Vec<u8>, &Head)>| {
-            keys.map(|(_, head)| head.live_count()).sum::<u64>()
-        };
-        assert_eq!(tree.live_count(), live(&mut model.iter()));
-        for _ in 0..10 {
-            let start = Bytes::from(key(random.below(3000)));
-            let end = Bytes::from(key(random.below(3000)));
-            let range = KeyRange { start, end: RangeEnd::Before(end) };
-            let wanted = live(&mut model.iter().filter(|(key, _)| range.contains(key)));
-            assert_eq!(tree.count(&range), wanted, "{range:?}");
-            if !range.is_empty() {
-                let found = content(tree, &range).len();
-                assert_eq!(found, model.keys().filter(|key| range.contains(key)).count());
-            }
-        }
+    fn totals(summary: Summary) -> [u64; 3] {
+        [summary.live_count, summary.key_bytes, summary.value_bytes]
     }
 
-    fn key(number: u64) -> Vec<u8> {
-        // Lengths vary, and a few keys are very long.
-        let tail = if number.is_multiple_of(100) { 3000 } else { number as usize % 30 };
-        [format!("key-{number:05}").into_bytes(), vec![b'x'; tail]].concat()
+    fn check(tree: &Tree, model: &Model, random: &mut Random) {
+        let mut ranges = vec![KeyRange::all()];
+        ranges.extend((0..10).map(|_| random_range(random)));
+        for range in ranges {
+            let expected = model.iter().filter(|(key, _)| range.contains(key));
+            let mut expected: Vec<_> = expected.map(|(key, head)| (key.clone(), *head)).collect();
+            assert_eq!(content(tree, &range, Direction::Ascending), expected);
+            let live = || expected.iter().filter(|(_, head)| !head.is_tombstone());
+            for limit in [1 + random.below(500), u64::MAX] {
+                let first = live().take(limit as usize);
+                let sum = first.map(|(key, head)| Summary::of(key.len(), *head)).sum();
+                assert_eq!(totals(tree.summary(&range, limit)), totals(sum), "{range:?}");
+            }
+            let first_live = tree.first_live(&range).map(Key::to_vec);
+            assert_eq!(first_live.as_ref(), live().next().map(|(key, _)| key));
+            expected.reverse();
+            assert_eq!(content(tree, &range, Direction::Descending), expected);
+        }
+        assert_eq!(
+            tree.live_count(),
+            model.values().filter(|it| !it.is_tombstone()).count() as u64
+        );
+    }
+
+    /// Deletes the keys of a range that are in its first leaf, as a range or as a list.
+    fn delete_in_first_leaf(tree: &mut Tree, model: &mut Model, random: &mut Random, step: u64) {
+        let range = random_range(random);
+        let Some(first) = tree.first_live(&range).map(Key::to_vec) else { return };
+        let tombstone = Head::tombstone(step as i64 + 2, 100 * step);
+        let listed = model.range(first.clone()..).take_while(|(key, _)| range.contains(key));
+        let listed: Vec<Vec<u8>> = listed.take(100).map(|(key, _)| key.clone()).collect();
+        let mut list = listed.iter().map(Vec::as_slice).peekable();
+        let deletion = match random.chance(50) {
+            true => tree.delete_range_in_leaf(&first, &range, tombstone),
+            false => tree.delete_keys_in_leaf(&mut list, tombstone).unwrap(),
+        };
+        let live = listed.iter().filter(|key| !model[*key].is_tombstone());
+        let live: Vec<_> = live.map(|key| (key.clone(), model[key])).collect();
+        let deleted: Vec<_> = deletion.iter().map(|(key, head)| (key.to_vec(), head)).collect();
+        assert!(!deleted.is_empty() && live.starts_with(&deleted));
+        let keys = deletion.into_keys();
+        for (index, (key, _)) in deleted.into_iter().enumerate() {
+            assert_eq!(keys.get(index).to_vec(), key);
+            model.insert(key, Head::tombstone(tombstone.main, tombstone.change() + index as u64));
+        }
     }
 
     #[test]
     fn the_tree_agrees_with_a_map_and_pinned_trees_never_change() {
         let mut random = Random::new(42);
         let mut tree = Tree::default();
-        let mut model = BTreeMap::new();
+        let mut model = Model::new();
         let mut pinned = Vec::new();
         for step in 0..30_000u64 {
             // Grow for a while, then shrink.
-            let removes = if step % 10_000 < 5000 { 2 } else { 7 };
-            let key = key(random.below(3000));
-            let old = tree.get(&key).copied();
+            let removes = if step % 10_000 < 5000 { 20 } else { 70 };
+            let key = key(random.below(KEY_COUNT));
+            let old = tree.get(&key);
             assert_eq!(old, model.get(&key).copied());
-            if random.below(10) < removes {
-                if let Some(old) = old {
-                    tree.remove(&key, &old);
-                    model.remove(&key);
-                }
-            } else {
+            if random.chance(1) {
+                delete_in_first_leaf(&mut tree, &mut model, &mut random, step);
+            } else if !random.chance(removes) {
                 let main = step as i64 + 2;
-                let head = match random.below(4) {
-                    0 => Head::tombstone(main, step),
-                    _ => Head::live(main, main, 1, step, 0),
-                };
+                let create = 1 + random.below(step + 2) as i64;
+                let head = Head::live(main, create, 1, 100 * step, random.below(5000) as u32);
+                let head = head.leased(random.chance(50));
                 assert_eq!(tree.update(&key, |_| head), (old, head));
                 model.insert(key, head);
+            } else if let Some(old) = old {
+                tree.remove(&key, old);
+                model.remove(&key);
             }
             if step % 1500 == 0 {
                 check(&tree, &model, &mut random);
@@ -453,24 +395,32 @@ mod tests {
         for (tree, model) in &pinned {
             check(tree, model, &mut random);
         }
-        for (key, head) in model.clone() {
-            tree.remove(&key, &head);
+        for (key, head) in model {
+            tree.remove(&key, head);
         }
-        check(&tree, &BTreeMap::new(), &mut random);
+        check(&tree, &Model::new(), &mut random);
     }
 
     #[test]
-    fn keys_in_order_fill_the_leaves() {
+    fn keys_in_order_fill_the_leaves_and_share_their_prefixes() {
         let mut tree = Tree::default();
         for number in 0..10_000u64 {
-            tree.set(format!("{number:08}").as_bytes(), Head::live(2, 2, 1, number, 0), None);
+            let key = format!("/registry/pods/{number:08}");
+            tree.update(key.as_bytes(), |_| Head::live(2, 2, 1, number, 0));
         }
-        let mut leaves = 0;
-        let mut path = Vec::new();
-        tree.descend(b"", &mut path);
-        while next_leaf(&mut path).is_some() {
-            leaves += 1;
+        let mut leaf_count = 0;
+        let mut key_bytes = 0;
+        let mut nodes = vec![tree.root.node()];
+        while let Some(node) = nodes.pop() {
+            match node {
+                Node::Branch(branch) => nodes.extend(branch.children.iter().map(Subtree::node)),
+                Node::Leaf(leaf) => {
+                    leaf_count += 1;
+                    key_bytes += leaf.keys.stored_bytes();
+                }
+            }
         }
-        assert!(leaves < 10_000 / (LEAF_KEYS_MAX - 2), "{leaves} leaves");
+        assert!(leaf_count < 10_000 / (LEAF_KEYS_MAX - 2), "{leaf_count} leaves");
+        assert!(key_bytes < 4 * 10_000, "{key_bytes} bytes of keys");
     }
 }

@@ -88,17 +88,21 @@ fn keys_in_index(
     count: usize,
 ) -> BTreeMap<u64, Bytes> {
     let mut keys = BTreeMap::new();
-    state.tree.visit(&KeyRange::all(), |key, head| {
-        if keys.len() == count {
-            return ControlFlow::Break(());
-        }
-        let before = |change: &u64| Some(state.history.link(*change)?.replaced?.change());
-        for change in std::iter::successors(Some(head.change()), before) {
-            if is_requested(change) {
-                keys.insert(change, Bytes::copy_from_slice(key));
+    state.tree.visit(
+        &KeyRange::all(),
+        |_| true,
+        |key, head| {
+            if keys.len() == count {
+                return ControlFlow::Break(());
             }
-        }
-        ControlFlow::Continue(())
-    });
+            let before = |change: &u64| Some(state.history.link(*change)?.replaced?.change());
+            for change in std::iter::successors(Some(head.change()), before) {
+                if is_requested(change) {
+                    keys.insert(change, key.to_vec().into());
+                }
+            }
+            ControlFlow::Continue(())
+        },
+    );
     keys
 }

@@ -166,11 +166,11 @@ impl Core {
 
 /// Removes deleted keys from the index, unless they were written again after the tombstone.
 fn prune(writer: &mut Writer, deleted: &[(u64, Record)]) {
-    debug_assert_eq!(writer.pending_count(), 0, "a parked writer has published everything");
+    debug_assert!(!writer.has_pending(), "a parked writer has published everything");
     for (change, record) in deleted {
-        let head = writer.tree.get(record.key()).copied();
+        let head = writer.tree.get(record.key());
         if let Some(head) = head.filter(|head| head.change() == *change) {
-            writer.tree.remove(record.key(), &head);
+            writer.tree.remove(record.key(), head);
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::content::up_to_bytes;
 use crate::error::FileError;
 use crate::maintainer::{Core, Maintained};
 use crate::sealed::Sealed;
-use crate::segment::{Revisions, SegmentWriter};
+use crate::segment::{Revisions, SegmentWriter, Slot};
 use crate::state::State;
 
 /// The time that changes wait for more if they fill a block but not a batch.
@@ -70,8 +70,8 @@ impl Core {
         let tail = &state.content.tail;
         let slots = tail.slots_from(tail.start()).take_while(|slot| slot.change < end);
         let slots = slots.take_while(up_to_bytes(self.engine.config.batch_bytes));
-        let changes: Vec<StoredChange> =
-            slots.filter_map(|slot| tail.stored(slot.change)).collect();
+        let slots: Vec<Slot> = slots.collect();
+        let changes: Vec<StoredChange> = tail.read(&slots).collect();
         let writer = match &mut self.open {
             Some(writer) => writer,
             empty => empty.insert(SegmentWriter::create(&self.directory)?),

@@ -205,7 +205,7 @@ fn write(store: &mut kvorum_mvcc::Store, steps: u64) {
         let main = store.revision() + 1;
         let (number, is_delete) = change_at(main);
         let mut txn = store.begin();
-        if !is_delete || txn.delete_range(&KeyRange::point(key(number))).is_empty() {
+        if !is_delete || txn.delete_range(&KeyRange::point(key(number))) == 0 {
             txn.put(&key(number), &value(number, main), 0);
         }
         assert_eq!(txn.commit().revision, main);

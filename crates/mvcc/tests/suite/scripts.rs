@@ -106,7 +106,7 @@ impl Script {
                 }
                 Some(("delete", key)) => {
                     let deleted = txn.delete_range(&range(Some(key), None));
-                    writeln!(output, "{operation} -> {} deleted", deleted.len())?;
+                    writeln!(output, "{operation} -> {deleted} deleted")?;
                 }
                 Some(("get", key)) => {
                     let found = txn.range(&range(Some(key), None), 0, &RangeOptions::default());

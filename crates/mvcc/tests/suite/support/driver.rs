@@ -169,10 +169,15 @@ impl Driver<'_> {
                 sub += 1;
             } else {
                 let range = self.range();
-                let deleted = txn.delete_range(&range);
-                let wanted: Vec<Bytes> =
+                let mut deleted: Vec<Bytes> =
                     model.range(&range, main).into_iter().map(|kv| kv.key).collect();
-                assert_eq!(deleted, wanted, "deleted");
+                let count = if self.random.chance(70) {
+                    txn.delete_range(&range)
+                } else {
+                    deleted.retain(|_| self.random.chance(60));
+                    txn.delete_keys(deleted.iter().map(Bytes::as_ref))
+                };
+                assert_eq!(count, deleted.len() as u64, "deleted");
                 for key in deleted {
                     model.delete(Revision::new(main, sub), key);
                     sub += 1;

@@ -1,7 +1,7 @@
 //! Compares the reads of a store with the model, or with those of another store.
 
 use bytes::Bytes;
-use kvorum_mvcc::{KeyState, RangeOptions, Read, ReadError, View};
+use kvorum_mvcc::{KeyState, Order, RangeOptions, Read, ReadError, Selection, View};
 use kvorum_types::{KeyRange, RangeEnd, Revision};
 use prost::Message;
 
@@ -78,6 +78,33 @@ pub fn check(read: &impl Read, model: &Model, random: &mut Random, key_count: u6
         assert_eq!(read.state(&kv.key, at).unwrap(), Some(state));
     }
     assert_eq!(read.get(b"no such key", at).unwrap(), None);
+    check_selection(read, &range, at, random);
+}
+
+/// Compares a random selection from the index with the same selection from all records.
+pub fn check_selection(read: &impl Read, range: &KeyRange, at: i64, random: &mut Random) {
+    let mut bound = |unset| match random.chance(20) {
+        true => random.below(read.revision() as u64 + 2) as i64,
+        false => unset,
+    };
+    let orders =
+        [Order::Key, Order::Key, Order::Version, Order::CreateRevision, Order::ModRevision];
+    let selection = Selection {
+        mod_revisions: bound(i64::MIN)..=bound(i64::MAX),
+        create_revisions: bound(i64::MIN)..=bound(i64::MAX),
+        order: orders[random.below(5) as usize],
+        is_descending: random.chance(50),
+        key_count_max: [1, 3, 100, usize::MAX][random.below(4) as usize],
+        bytes_max: if random.chance(20) { 1 + random.below(2000) } else { u64::MAX },
+        keys_only: random.chance(30),
+    };
+    let options = RangeOptions { limit: 0, keys_only: selection.keys_only, count: false };
+    let expected = selection.apply(read.range(range, at, &options).unwrap().records);
+    assert_eq!(
+        read.select(range, at, &selection).unwrap(),
+        expected,
+        "{selection:?} of {range:?} at {at}"
+    );
 }
 
 /// Compares a hash, a time, the last changes of keys, and a sequence of changes.
