@@ -1,12 +1,13 @@
 //! etcd's Range request, on any view of the store.
 //!
-//! A range is read, then filtered, then sorted, then cut to its limit. Clients can observe this order:
+//! A range is filtered, then sorted, then cut to its limit. The index can do all three, so only the records that are returned
+//! are read. The exceptions are a sort by value, and a quirk of etcd's that clients can observe:
 //!
 //! | asked for | read | count | more |
 //! |---|---|---|---|
-//! | nothing special | up to the limit, in key order | all keys of the range | there are keys beyond the limit |
-//! | a bound on revisions, or an explicit order other than ascending by key | everything | all keys of the range, filtered out or not | what passed the filters exceeds the limit |
-//! | a sort target without an order | one more than the limit, in key order, **then** sorted ascending | all keys of the range | one more was there |
+//! | any filter, any order but by value | the records that are returned | all keys of the range, filtered out or not | what passed the filters exceeds the limit |
+//! | an order by value | all records that pass the filters | as above | as above |
+//! | a sort target without an order or a filter | one more than the limit, in key order, **then** sorted ascending | all keys of the range | one more was there |
 //! | `count_only` | nothing | all keys of the range | never |
 //! | `keys_only` | the index, then the records of the leased keys that are returned | as above | as above |
 //! | `keys_only` sorted by value | records, whose values are dropped at the end | as above | as above |
@@ -14,9 +15,10 @@
 //! Records with equal sort keys stay in key order. The header contains the view's own revision, not the requested one.
 
 use std::cmp::Ordering;
+use std::ops::RangeInclusive;
 
 use kvorum_mvcc as mvcc;
-use kvorum_mvcc::{RangeOptions, Read, Record};
+use kvorum_mvcc::{Order, Read, Record, Selected, Selection};
 use kvorum_proto::wire::{
     KeyValue, RangeRequest, RangeResponse, ResponseHeader,
     range_request::{SortOrder, SortTarget},
@@ -77,37 +79,60 @@ fn execute(
         return Ok(response(read, Vec::new(), false, count));
     }
     let sort = Sort::of(request)?;
-    let limit = limit_of(request);
-    let reads_all = !validate::is_default_order(request) || validate::has_revision_filter(request);
-    let fetch_limit = match (reads_all, limit, &sort) {
-        (true, _, _) | (_, 0, _) => 0,
-        (false, limit, Some(_)) => limit.saturating_add(1),
-        (false, limit, None) => limit,
+    let (selection, late_sort) = plan(request, sort);
+    let Selected { mut records, has_more } = read.select(&keys, request.revision, &selection)?;
+    let count = match has_more || validate::has_revision_filter(request) {
+        true => read.count(&keys, request.revision)?,
+        false => records.len() as u64,
     };
-    let options =
-        RangeOptions { limit: fetch_limit, keys_only: reads_index_alone(request), count: true };
-    let result = read.range(&keys, request.revision, &options)?;
-
-    let mut records = result.records;
-    if validate::has_revision_filter(request) {
-        records.retain(|record| passes_filters(record, request));
-    }
-    if let Some(sort) = sort {
+    if let Some(sort) = late_sort {
         sort.apply(&mut records);
     }
-    // If no more than the limit was read, only the count shows whether there are more.
-    let cut_by_fetch = fetch_limit != 0 && fetch_limit == limit;
-    let available_count = if cut_by_fetch { result.count } else { records.len() as u64 };
-    let more = limit != 0 && available_count > limit as u64;
-    if limit != 0 {
-        records.truncate(limit);
-    }
-    Ok(response(read, convert(records)?, more, result.count))
+    let limit = key_count_max(request);
+    let more = has_more || records.len() > limit;
+    records.truncate(limit);
+    Ok(response(read, convert(records)?, more, count))
 }
 
-/// The maximum number of key-values to return, 0 for all. A negative limit also means all.
-pub(crate) fn limit_of(request: &RangeRequest) -> usize {
-    usize::try_from(request.limit.max(0)).unwrap_or(usize::MAX)
+/// The selection that the store makes, and the sort that is left to do on the selected records.
+fn plan(request: &RangeRequest, sort: Sort) -> (Selection, Option<Sort>) {
+    let limit = key_count_max(request);
+    let filtered = Selection {
+        mod_revisions: bounds(request.min_mod_revision, request.max_mod_revision),
+        create_revisions: bounds(request.min_create_revision, request.max_create_revision),
+        keys_only: reads_index_alone(request),
+        ..Selection::default()
+    };
+    let sorts_after_limit = validate::is_default_order(request)
+        && !validate::has_revision_filter(request)
+        && sort.target != SortTarget::Key;
+    let order = match sort.target {
+        _ if sorts_after_limit => {
+            return (Selection { key_count_max: limit.saturating_add(1), ..filtered }, Some(sort));
+        }
+        SortTarget::Value => return (filtered, Some(sort)),
+        SortTarget::Key => Order::Key,
+        SortTarget::Version => Order::Version,
+        SortTarget::Create => Order::CreateRevision,
+        SortTarget::Mod => Order::ModRevision,
+    };
+    (Selection { order, is_descending: sort.descends, key_count_max: limit, ..filtered }, None)
+}
+
+/// The revisions between two bounds of a request, of which 0 is not set.
+fn bounds(min: i64, max: i64) -> RangeInclusive<i64> {
+    min..=if max == 0 { i64::MAX } else { max }
+}
+
+/// The most records that a request reads. None if it may read its whole range.
+pub fn records_read_max(request: &RangeRequest) -> Option<usize> {
+    let (selection, _) = plan(request, Sort::of(request).ok()?);
+    Some(selection.key_count_max).filter(|count| *count < usize::MAX)
+}
+
+/// The maximum number of key-values to return. A limit of 0 or below means all.
+pub(crate) fn key_count_max(request: &RangeRequest) -> usize {
+    usize::try_from(request.limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX)
 }
 
 /// True when the index alone can answer the request, but for the ids of leases. Sorting by value needs the records.
@@ -120,20 +145,22 @@ pub(crate) fn header(revision: i64) -> Option<ResponseHeader> {
     Some(ResponseHeader { revision, ..ResponseHeader::default() })
 }
 
-/// The sort to apply to records that were read in key order.
+/// The order of a response.
+#[derive(Clone, Copy)]
 struct Sort {
     target: SortTarget,
     descends: bool,
 }
 
 impl Sort {
-    fn of(request: &RangeRequest) -> Result<Option<Sort>, RequestError> {
-        validate_sort(request).map(|(order, target)| {
-            let descends = order == SortOrder::Descend;
-            (descends || target != SortTarget::Key).then_some(Sort { target, descends })
-        })
+    fn of(request: &RangeRequest) -> Result<Sort, RequestError> {
+        match (SortOrder::try_from(request.sort_order), SortTarget::try_from(request.sort_target)) {
+            (Ok(order), Ok(target)) => Ok(Sort { target, descends: order == SortOrder::Descend }),
+            _ => Err(RequestError::InvalidSortOption),
+        }
     }
 
+    /// Sorts records that were read in key order.
     fn apply(&self, records: &mut [Record]) {
         // The sort is stable in both directions, so a descending result is not simply the reverse of the ascending one.
         match self.descends {
@@ -151,28 +178,6 @@ impl Sort {
             SortTarget::Value => left.value().cmp(right.value()),
         }
     }
-}
-
-fn validate_sort(request: &RangeRequest) -> Result<(SortOrder, SortTarget), RequestError> {
-    let order = SortOrder::try_from(request.sort_order);
-    let target = SortTarget::try_from(request.sort_target);
-    match (order, target) {
-        (Ok(order), Ok(target)) => Ok((order, target)),
-        _ => Err(RequestError::InvalidSortOption),
-    }
-}
-
-/// True when the record's revisions are within the requested bounds. A bound of 0 is not set.
-fn passes_filters(record: &Record, request: &RangeRequest) -> bool {
-    let within = |revision: i64, min: i64, max: i64| {
-        (min == 0 || revision >= min) && (max == 0 || revision <= max)
-    };
-    within(record.mod_revision(), request.min_mod_revision, request.max_mod_revision)
-        && within(
-            record.create_revision(),
-            request.min_create_revision,
-            request.max_create_revision,
-        )
 }
 
 /// Converts records for a response. The stored bytes are used unchanged where possible.

@@ -5,18 +5,17 @@
 //! stream are not seen. If the view expires before the stream ends, the stream fails with an error instead of returning
 //! a short response.
 //!
-//! The first chunk has at most [`FIRST_CHUNK_KEYS`] key-values. After that the number doubles when a chunk is smaller
-//! than half the target size, and halves when it is larger than twice that size, so that chunks fit into one message
-//! for any size of values.
+//! The first chunk has at most [`FIRST_CHUNK_KEYS`] key-values. As in etcd, that number doubles after each chunk that is smaller
+//! than half the target size. But a chunk also ends with the value that takes it to twice the target size. The index knows the
+//! length of each value, so this holds even where large values follow thousands of small ones.
 //!
 //! A sort target without an order needs all records before the first one is known, so its response is a single chunk.
 //! etcd sorts each chunk by itself, and repeats keys if there are several.
 
-use bytes::Bytes;
-use kvorum_mvcc::{RangeOptions, Read, View};
+use kvorum_mvcc::{Read, Selected, Selection, View};
 use kvorum_proto::wire::range_request::SortTarget;
 use kvorum_proto::wire::{RangeRequest, RangeResponse, RangeStreamResponse};
-use kvorum_types::{KeyRange, RangeEnd};
+use kvorum_types::{KeyRange, RangeEnd, key_after};
 use prost::Message;
 
 use crate::range::{self, RangeError};
@@ -27,14 +26,14 @@ pub const FIRST_CHUNK_KEYS: usize = 10;
 
 /// Reads the response to one range request chunk by chunk.
 ///
-/// - `keys` always starts at the first key that was not sent yet.
-/// - `sent_count <= limit`, unless the limit is 0.
+/// - `keys` has the keys that were not sent yet.
+/// - `sent_count <= limit`.
 #[derive(Debug)]
 pub struct Chunks<R> {
     view: R,
     request: RangeRequest,
     keys: KeyRange,
-    /// The most key-values to return in all chunks together; 0 for all.
+    /// The most key-values to return in all chunks together.
     limit: usize,
     /// The most key-values in the next chunk.
     chunk_keys: usize,
@@ -53,7 +52,7 @@ impl<R: Read> Chunks<R> {
     ) -> Result<Chunks<R>, RangeError> {
         validate::range_stream(&request)?;
         let keys = KeyRange::from_wire(request.key.clone(), request.range_end.clone());
-        let limit = range::limit_of(&request);
+        let limit = range::key_count_max(&request);
         let sent_count = 0;
         let done = false;
         let chunk_keys = FIRST_CHUNK_KEYS;
@@ -76,32 +75,36 @@ impl<R: Read> Chunks<R> {
     }
 
     fn read_chunk(&mut self) -> Result<RangeResponse, RangeError> {
-        let wanted_keys = match self.limit {
-            0 => self.chunk_keys,
-            limit => self.chunk_keys.min(limit - self.sent_count),
-        };
-        // One more record than the chunk holds is read: it shows that there are more, and where the next chunk starts.
-        let options = RangeOptions {
-            limit: wanted_keys.saturating_add(1),
+        let selection = Selection {
+            key_count_max: self.next_keys_max(),
+            bytes_max: self.next_bytes_max(),
             keys_only: range::reads_index_alone(&self.request),
-            count: false,
+            ..Selection::default()
         };
-        let mut records = self.view.range(&self.keys, self.request.revision, &options)?.records;
-        let next = (records.len() > wanted_keys).then(|| records.pop()).flatten();
+        let revision = self.request.revision;
+        let Selected { records, has_more } = self.view.select(&self.keys, revision, &selection)?;
+        let next_start = records.last().filter(|_| has_more).map(|last| key_after(last.key()));
         let kvs = range::key_values(&self.view, records, &self.request)?;
         self.sent_count += kvs.len();
         let mut chunk = RangeResponse { kvs, ..RangeResponse::default() };
-
-        let size = chunk.encoded_len();
-        self.chunk_keys = adjust(self.chunk_keys, size, self.chunk_bytes);
-        let more = next.is_some();
-        if let Some(next) = next {
-            self.keys.start = Bytes::copy_from_slice(next.key());
+        if chunk.encoded_len() < self.chunk_bytes / 2 {
+            self.chunk_keys = self.chunk_keys.saturating_mul(2);
         }
-        if !more || self.sent_count == self.limit {
-            self.finish(&mut chunk, more)?;
+        if let Some(start) = next_start {
+            self.keys.start = start;
+        }
+        if !has_more || self.sent_count == self.limit {
+            self.finish(&mut chunk, has_more)?;
         }
         Ok(chunk)
+    }
+
+    fn next_keys_max(&self) -> usize {
+        self.chunk_keys.min(self.limit - self.sent_count)
+    }
+
+    fn next_bytes_max(&self) -> u64 {
+        (self.chunk_bytes as u64).saturating_mul(2).max(1)
     }
 
     /// Adds the fields that only the last chunk has.
@@ -126,11 +129,13 @@ impl Chunks<View> {
         if self.done || self.request.count_only {
             return 0;
         }
-        // A sorted range reads one more than its limit.
-        let sorted_keys = if self.limit == 0 { 0 } else { (self.limit as u64).saturating_add(1) };
+        let sorted_keys = range::records_read_max(&self.request).unwrap_or(0) as u64;
         let bytes = match (is_one_chunk(&self.request), range::reads_index_alone(&self.request)) {
             (false, true) => 0,
-            (false, false) => self.view.estimated_bytes(&self.keys, self.chunk_keys as u64),
+            (false, false) => {
+                let bytes = self.view.estimated_bytes(&self.keys, self.next_keys_max() as u64);
+                bytes.min(self.next_bytes_max())
+            }
             (true, true) => self.view.estimated_key_bytes(&self.keys, sorted_keys),
             (true, false) => self.view.estimated_bytes(&self.keys, sorted_keys),
         };
@@ -141,15 +146,4 @@ impl Chunks<View> {
 /// True if the whole response is read at once: a count, or records that are sorted by something other than their key.
 pub fn is_one_chunk(request: &RangeRequest) -> bool {
     request.count_only || request.sort_target != SortTarget::Key as i32
-}
-
-/// The number of key-values for the next chunk, after a chunk of `keys` key-values had `size` bytes. Never 0.
-fn adjust(keys: usize, size: usize, aim: usize) -> usize {
-    if size < aim / 2 {
-        keys.saturating_mul(2)
-    } else if size > aim.saturating_mul(2) {
-        (keys / 2).max(1)
-    } else {
-        keys
-    }
 }

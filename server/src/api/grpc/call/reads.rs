@@ -1,12 +1,15 @@
 //! Placement of reads: a small read runs in the call's own task, a large one on a blocking thread, so that other calls
 //! do not wait. Encoding a long response is placed the same way. A small read that needs the disk moves to a blocking
 //! thread too, with slots of its own.
+//!
+//! A read counts as small if it returns few keys. It may still turn out to have large values, or to visit many keys that it
+//! does not return. Its [`Allowance`] then ends it, and it starts again as a large read.
 
 use std::cell::OnceCell;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kvorum_machine::{RangeError, range, txn, validate};
+use kvorum_machine::{RangeError, range, txn};
 use kvorum_mvcc::{Read, ReadError, StoreReader, View};
 use kvorum_proto::wire::{
     DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest, request_op::Request,
@@ -129,13 +132,9 @@ pub(crate) fn estimated_bytes(view: &View, request: &RangeRequest) -> usize {
     usize::try_from(bytes).unwrap_or(usize::MAX)
 }
 
-/// Maximum number of keys read for a range, 0 for all. With a filter or a custom sort order, the limit shortens only
-/// the response, not the read.
+/// Maximum number of records read for a range, 0 for all.
 fn read_limit(request: &RangeRequest) -> u64 {
-    if validate::range_stream(request).is_err() {
-        return 0;
-    }
-    request.limit.max(0).unsigned_abs()
+    range::records_read_max(request).unwrap_or(0) as u64
 }
 
 fn ranges_of(request: &TxnRequest) -> impl Iterator<Item = &RangeRequest> {
@@ -145,15 +144,10 @@ fn ranges_of(request: &TxnRequest) -> impl Iterator<Item = &RangeRequest> {
     })
 }
 
-/// True if a range may touch many keys, or if finding that out would take long.
+/// True if a range may read many records.
 pub(crate) fn is_large_range(view: &View, request: &RangeRequest) -> bool {
     if request.range_end.is_empty() {
         return false;
-    }
-    let is_newest = request.revision <= 0 || request.revision >= view.revision();
-    if !is_newest {
-        // Even counting keys at an old revision walks over the whole range.
-        return true;
     }
     if request.count_only || (1..=FEW_KEYS as u64).contains(&read_limit(request)) {
         return false;
@@ -200,9 +194,11 @@ impl Reads<'_> {
             let is_shared = self.context.turns.is_shared();
             let bytes_max = if is_shared { SHARED_FEW_BYTES } else { FEW_BYTES };
             // The estimate counts keys, not value bytes. The allowance aborts a read that turns out to be large.
-            view = view.metered(Arc::new(Allowance::of(bytes_max)));
+            let allowance = Arc::new(Allowance::of(bytes_max));
+            view = view.metered(allowance.clone());
             match self.answer_inline(bytes_max, work(self.context, &view))? {
                 InlineRead::Framed(framed) => return Ok(framed),
+                InlineRead::Waits if allowance.is_out_of_steps() => size = Size::Large { bytes: 0 },
                 InlineRead::Waits => {}
                 InlineRead::Large { bytes } => size = Size::Large { bytes },
             }

@@ -1,6 +1,6 @@
 //! Limits on the bytes that a read takes from the store: a fixed allowance, or a charge that grows during the read.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use kvorum_mvcc::Meter;
@@ -17,14 +17,23 @@ pub(crate) const READ_COPIES: usize = 2;
 /// Time limit for a read that has begun to wait for more memory: it holds a thread and its data.
 const WAIT_TIME_MAX: Duration = Duration::from_millis(500);
 
-/// A fixed number of bytes, for a read that cannot wait.
+/// The most keys and subtrees of the index that a read visits on a thread that connections share. That takes about 0.1 ms.
+const STEPS_MAX: u64 = 4096;
+
+/// A fixed number of bytes and of steps in the index, for a read that cannot wait.
 pub(crate) struct Allowance {
     left_bytes: AtomicUsize,
+    step_count: AtomicU64,
 }
 
 impl Allowance {
     pub(crate) fn of(bytes: usize) -> Allowance {
-        Allowance { left_bytes: AtomicUsize::new(bytes) }
+        Allowance { left_bytes: AtomicUsize::new(bytes), step_count: AtomicU64::new(0) }
+    }
+
+    /// True if the read was ended because it has to visit many keys.
+    pub(crate) fn is_out_of_steps(&self) -> bool {
+        self.step_count.load(Ordering::Relaxed) > STEPS_MAX
     }
 }
 
@@ -36,6 +45,11 @@ impl Meter for Allowance {
 
     fn may_wait(&self) -> bool {
         false
+    }
+
+    fn admits_steps(&self, count: u64) -> bool {
+        self.step_count.fetch_add(count, Ordering::Relaxed);
+        !self.is_out_of_steps()
     }
 }
 

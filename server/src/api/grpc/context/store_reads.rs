@@ -22,16 +22,17 @@ use crate::limits::fairness::{Client, Turn};
 const CHECKED_RECORDS_MAX: usize = 4096;
 
 impl Context {
-    /// Reads from a view. A small read runs in the call's own task, unless it needs the disk.
+    /// Reads from a view. A small read runs in the call's own task, unless it needs the disk or visits many keys.
     pub(crate) async fn read<T: Send + 'static>(
         &self,
         view: View,
-        is_large: bool,
+        mut is_large: bool,
         work: impl Fn(&View) -> Result<T, RangeError> + Send + 'static,
     ) -> Result<T, CallError> {
         if !is_large {
-            match work(&view.clone().metered(Arc::new(Allowance::of(usize::MAX)))) {
-                Err(error) if must_wait(&error) => {}
+            let allowance = Arc::new(Allowance::of(usize::MAX));
+            match work(&view.clone().metered(allowance.clone())) {
+                Err(error) if must_wait(&error) => is_large = allowance.is_out_of_steps(),
                 read => return read.map_err(|error| self.range_error(error)),
             }
         }
