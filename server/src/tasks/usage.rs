@@ -1,5 +1,6 @@
 //! The usage of the store by folder, and its samples in the catalog.
 
+use std::cmp::Reverse;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,6 +25,9 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const SAMPLE_DEPTH: usize = 4;
 const SAMPLE_FOLDERS_MAX: usize = 200;
 const NAME_BYTES_MAX: usize = 512;
+
+/// The number of keys whose folders a sample measures. A folder with less than this part of the store's usage may be missed.
+const SAMPLED_KEYS: u64 = 8192;
 
 /// A folder that a sample has left out counts as new if it is now this many times as large as it can have been.
 const NEW_FACTOR: u64 = 20;
@@ -108,9 +112,9 @@ pub(crate) fn summarize(
     counter.finish()
 }
 
-/// The usage of all keys with a prefix.
+/// The usage of all keys with a prefix, in a view without a meter.
 pub(crate) fn total(view: &View, prefix: &Bytes) -> Usage {
-    summarize(view, prefix.clone(), UsageCounter::new(prefix, 0, 0, 0), |_| true).total
+    view.usage(&KeyRange::prefix(prefix.clone())).expect("only a meter refuses this")
 }
 
 /// The usage that a folder had in a sample. None if that does not tell.
@@ -124,12 +128,21 @@ pub(crate) fn earlier(sample: &UsageSample, now: &NamedUsage) -> Option<Usage> {
     found.map(|folder| folder.usage).or_else(|| is_new.then(Usage::default))
 }
 
+/// Measures the largest folders. They are found by keys that are spread evenly over the store's usage, so the cost does not
+/// depend on the number of keys or folders.
 fn sample(view: &View, unix_seconds: u64) -> UsageSample {
-    let counter = UsageCounter::new(b"", SAMPLE_DEPTH, SAMPLE_FOLDERS_MAX, 0);
-    let UsageSummary { total, mut folders, folder_count, .. } =
-        summarize(view, Bytes::new(), counter, |_| true);
-    let least = folders.last().filter(|_| folder_count > SAMPLE_FOLDERS_MAX as u64);
-    let omitted_bytes_max = least.map_or(0, |least| least.usage.rank_bytes());
+    let total = total(view, &Bytes::new());
+    let interval_bytes = total.rank_bytes() / SAMPLED_KEYS;
+    let mut counter = UsageCounter::new(b"", SAMPLE_DEPTH, usize::MAX, 0);
+    for key in view.sample_keys(interval_bytes).expect("only a meter refuses this") {
+        counter.add(&key, Usage::default());
+    }
+    let mut folders = counter.finish().folders;
+    folders.iter_mut().for_each(|folder| folder.usage = self::total(view, &folder.name));
+    folders.sort_by_key(|folder| Reverse(folder.usage.rank_bytes()));
+    let cut_bytes = folders.get(SAMPLE_FOLDERS_MAX).map_or(0, |cut| cut.usage.rank_bytes());
+    let omitted_bytes_max = cut_bytes.max(interval_bytes.saturating_sub(1));
+    folders.truncate(SAMPLE_FOLDERS_MAX);
     folders.retain(|folder| folder.name.len() <= NAME_BYTES_MAX);
     // As a prefix, a single slash selects the whole store of most users, but it is no folder.
     let slash = Bytes::from_static(b"/");
