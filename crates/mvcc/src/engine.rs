@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use arc_swap::ArcSwap;
 use parking_lot::{Condvar, Mutex};
 
+use crate::compaction_log::CompactionLog;
 use crate::config::Config;
 use crate::sealed::SealRequest;
 use crate::state::State;
@@ -21,6 +22,7 @@ pub(crate) struct Engine {
     pub writer: WriterSlot,
     /// The seal that the maintainer has not taken yet.
     pub seal_request: Mutex<Option<SealRequest>>,
+    pub compactions: Mutex<CompactionLog>,
     /// The newest compaction revision that the maintainer is done with.
     pub reclaimed_revision: AtomicI64,
     /// The compaction revision of the last sweep that has ended.
@@ -47,6 +49,7 @@ impl Engine {
             update: Mutex::new(()),
             writer: WriterSlot::new(writer),
             seal_request: Mutex::new(None),
+            compactions: Mutex::default(),
             reclaimed_revision: AtomicI64::new(-1),
             swept_revision,
             lacks_space: AtomicBool::new(false),

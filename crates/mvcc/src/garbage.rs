@@ -76,6 +76,12 @@ impl Garbage {
         self.by_serial.get(&segment.file.serial).is_some_and(|dead| dead.contains(slot))
     }
 
+    /// [`Garbage::is_dead`] for many slots of one segment.
+    pub fn dead_in(&self, segment: &Segment) -> impl Fn(&Slot) -> bool {
+        let dead = self.by_serial.get(&segment.file.serial);
+        move |slot| dead.is_some_and(|dead| dead.contains(slot))
+    }
+
     /// True if a rewrite leaves the change out.
     pub fn is_droppable(&self, segment: &Segment, slot: &Slot) -> bool {
         self.is_dead(segment, slot) && (!slot.is_tombstone || slot.change < self.clean_end)

@@ -14,23 +14,22 @@
 
 use std::ops::ControlFlow;
 
-use kvorum_types::{KeyRange, Revision};
+use kvorum_types::{KeyRange, REVISION_BYTES, Revision};
 
 use crate::content::{Content, Run};
 use crate::error::ReadError;
 use crate::resolve::lost;
-use crate::segment::{Checksums, Segment};
 use crate::state::State;
 use crate::view::View;
 
 /// The name of etcd's bucket for key-values.
-const BUCKET: &[u8] = b"key";
+pub(crate) const BUCKET: &[u8] = b"key";
 
 /// The number of changes hashed or keys visited between two checks for cancellation.
 const STEP_CHANGES: usize = 1024;
 
 /// The marker after the revision of a tombstone.
-const TOMBSTONE_MARK: &[u8] = b"t";
+const TOMBSTONE_MARK: u8 = b't';
 
 /// The result of etcd's HashKV.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -57,25 +56,6 @@ impl View {
         revision: i64,
         is_wanted: impl Fn() -> bool,
     ) -> Result<Option<HashResult>, ReadError> {
-        self.hash_from(Input::Records, revision, is_wanted)
-    }
-
-    /// Computes the same hash as [`View::hash_while`] from the checksums in the key tables. It reads only the records that
-    /// have none, so it does not find damage in the others.
-    pub fn hash_checksums_while(
-        &self,
-        revision: i64,
-        is_wanted: impl Fn() -> bool,
-    ) -> Result<Option<HashResult>, ReadError> {
-        self.hash_from(Input::KeyTables { serial: None, checksums: None }, revision, is_wanted)
-    }
-
-    fn hash_from(
-        &self,
-        input: Input,
-        revision: i64,
-        is_wanted: impl Fn() -> bool,
-    ) -> Result<Option<HashResult>, ReadError> {
         let state = self.pinned();
         let current = state.revision;
         let compact_revision = state.compact_revision;
@@ -88,7 +68,6 @@ impl View {
         let revision = if revision == 0 { current } else { revision };
         let mut hasher = Hasher {
             hash: crc32c::crc32c(BUCKET),
-            input,
             steps: Steps { is_wanted, count: 0 },
             damaged: None,
         };
@@ -103,32 +82,9 @@ impl View {
 
 struct Hasher<W> {
     hash: u32,
-    input: Input,
     steps: Steps<W>,
     /// The first damaged record.
     damaged: Option<Revision>,
-}
-
-/// The part of a sealed segment that a hash reads.
-enum Input {
-    Records,
-    /// The fields cache the segment that was read last.
-    KeyTables {
-        serial: Option<u64>,
-        checksums: Option<Checksums>,
-    },
-}
-
-impl Input {
-    /// None if the records of this segment must be read.
-    fn checksums(&mut self, segment: &Segment) -> Option<&Checksums> {
-        let Input::KeyTables { serial, checksums } = self else { return None };
-        if *serial != Some(segment.file.serial) {
-            *serial = Some(segment.file.serial);
-            *checksums = Checksums::read(segment);
-        }
-        checksums.as_ref()
-    }
 }
 
 /// Counts the work done and checks for cancellation from time to time.
@@ -153,15 +109,9 @@ impl<W: Fn() -> bool> Hasher<W> {
     /// Adds the changes of a run. Goes on after damage, so that one pass finds all records that the next one needs.
     fn add(&mut self, content: &Content, run: &Run<'_>) -> Result<(), ReadError> {
         let hash = &mut self.hash;
-        if let Some(checksums) = run.segment.and_then(|segment| self.input.checksums(segment)) {
-            for slot in &run.slots {
-                *hash = append_revision(*hash, slot.revision, slot.is_tombstone);
-                *hash = checksums.append(*hash, slot);
-            }
-            return Ok(());
-        }
         let read = content.read(run, |stored| {
-            *hash = append_revision(*hash, stored.revision, stored.is_tombstone);
+            let (key, key_bytes) = etcd_key(stored.revision, stored.is_tombstone);
+            *hash = crc32c::crc32c_append(*hash, &key[..key_bytes]);
             *hash = crc32c::crc32c_append(*hash, stored.record.hashed_bytes());
         });
         let Err(ReadError::Damaged { revision }) = read else { return read };
@@ -228,10 +178,14 @@ impl<W: Fn() -> bool> Hasher<W> {
     }
 }
 
-/// Extends a hash by the key that a change has in etcd's bucket.
-fn append_revision(hash: u32, revision: Revision, is_tombstone: bool) -> u32 {
-    let hash = crc32c::crc32c_append(hash, &revision.to_bytes());
-    if is_tombstone { crc32c::crc32c_append(hash, TOMBSTONE_MARK) } else { hash }
+/// The key that a change has in etcd's bucket, and its length.
+pub(crate) fn etcd_key(
+    revision: Revision,
+    is_tombstone: bool,
+) -> ([u8; REVISION_BYTES + 1], usize) {
+    let mut key = [TOMBSTONE_MARK; REVISION_BYTES + 1];
+    key[..REVISION_BYTES].copy_from_slice(&revision.to_bytes());
+    (key, REVISION_BYTES + usize::from(is_tombstone))
 }
 
 /// Returns the changes up to main revision `last` that are the live versions of their keys at `revision`, and true if

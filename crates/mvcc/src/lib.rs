@@ -35,6 +35,7 @@
 mod arena;
 mod change;
 mod config;
+mod digest;
 mod error;
 mod record;
 mod varint;
@@ -55,6 +56,7 @@ mod writer;
 
 mod changes;
 mod compaction_gain;
+mod compaction_log;
 mod hash;
 mod read;
 mod timeline;
@@ -86,6 +88,7 @@ mod compat;
 pub use change::{Change, REVISION_MAX, disk_bytes_max};
 pub use changes::Changes;
 pub use compaction_gain::CompactionGain;
+pub use compaction_log::CompactionHash;
 #[allow(deprecated, reason = "programs written for 0.1.0 and 0.2.0 use them")]
 pub use compat::{
     Backend, BackendError, BlockKey, Hurry, Options, RelocateError, Relocated, Relocation,

@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
+use crate::compaction_log::Compaction;
 use crate::engine::Engine;
 use crate::error::ReadError;
 use crate::followers::Wake;
@@ -91,7 +92,8 @@ impl Store {
     /// Returns [`ReadError::Compacted`] for a revision at or below the last compaction, and [`ReadError::Future`] for
     /// one above the current revision.
     pub fn compact(&mut self, revision: i64) -> Result<(), ReadError> {
-        if revision <= self.compact_revision() {
+        let previous_revision = self.compact_revision();
+        if revision <= previous_revision {
             return Err(ReadError::Compacted);
         }
         let current = self.revision();
@@ -99,6 +101,7 @@ impl Store {
             return Err(ReadError::Future { wanted: revision, current });
         }
         self.batch().writer.compact_revision = revision;
+        self.engine.compactions.lock().push(Compaction { previous_revision, revision });
         Ok(())
     }
 
@@ -186,6 +189,7 @@ impl Store {
     pub fn adopt(&mut self, fresh: Opened) {
         let Opened { store, maintainer, .. } = fresh;
         *self.hub.requests.adopted.lock() = Some(maintainer.into_core());
+        store.engine.compactions.lock().inherit(&self.engine.compactions.lock());
         let cut = self.hub.followers.cut();
         self.hub.followers.keep(&View::new(self.engine.state()));
         self.hub.engine.store(store.engine.clone());

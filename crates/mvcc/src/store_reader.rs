@@ -6,10 +6,12 @@ use std::sync::atomic::Ordering;
 
 use kvorum_types::Revision;
 
+use crate::compaction_log::CompactionHash;
 use crate::damage::{DamageCounts, DamageStatus, MissingRecord};
 use crate::follow::Follower;
 use crate::followers::Wake;
-use crate::hub::{CompactionObserver, Hub};
+use crate::hash::HashResult;
+use crate::hub::Hub;
 use crate::maintainer::{Defragmentation, DefragmentationStatus, UnpausedMaintenance};
 use crate::source::Source;
 use crate::view::View;
@@ -59,9 +61,15 @@ impl StoreReader {
         Follower::new(self.hub.clone(), notify)
     }
 
-    /// Sets the function that is told of each compaction. It must return at once.
-    pub fn observe_compactions(&self, observer: CompactionObserver) {
-        self.hub.compaction_observer.store(Some(Arc::new(observer)));
+    /// The hash of a compaction to `revision`. It stays pending while the disk is full, so check
+    /// [`StoreReader::lacks_space`] when waiting for it.
+    pub fn compaction_hash(&self, revision: i64) -> CompactionHash {
+        self.hub.engine.load().compactions.lock().find(revision)
+    }
+
+    /// The known hashes of the last compactions, the oldest first.
+    pub fn compaction_hashes(&self) -> Vec<HashResult> {
+        self.hub.engine.load().compactions.lock().hashes()
     }
 
     /// The current published revision.

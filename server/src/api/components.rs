@@ -17,7 +17,6 @@ use crate::limits::memory::{Memory, MemoryLimit, Traffic};
 use crate::limits::space::Space;
 use crate::net::busy_poll::BusyPoll;
 use crate::tasks::backup_status::BackupStatus;
-use crate::tasks::compaction_hashes::CompactionHashes;
 use crate::tasks::erasure::Eraser;
 use crate::tasks::scrubber::Scrubber;
 use crate::tasks::timeline::Timeline;
@@ -81,8 +80,6 @@ pub(crate) struct Telemetry {
 pub(crate) struct Maintenance {
     pub(crate) scrubber: Arc<Scrubber>,
     pub(crate) eraser: Arc<Eraser>,
-    /// Hashes of history at the last compactions.
-    pub(crate) compaction_hashes: Arc<CompactionHashes>,
     /// Connections to other members, over which hashes are compared.
     pub(crate) transport: Arc<PeerTransport>,
     /// Finds revisions by time.

@@ -17,7 +17,6 @@ use crate::limits::fairness::Clients;
 use crate::limits::space::Space;
 use crate::net::certificates::MemberTls;
 use crate::tasks::backup_status::BackupStatus;
-use crate::tasks::compaction_hashes::CompactionHashes;
 use crate::telemetry::metrics::Metrics;
 
 /// The components that a member's doctor reads.
@@ -29,7 +28,6 @@ pub(crate) struct Sources {
     pub(crate) space: Arc<Space>,
     pub(crate) clients: Arc<Clients>,
     pub(crate) backups: Arc<BackupStatus>,
-    pub(crate) hashes: Arc<CompactionHashes>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) tls: MemberTls,
     pub(crate) clock: Clock,
@@ -103,7 +101,7 @@ impl Sources {
     }
 
     pub(super) fn hashes(&self) -> Vec<CompactionHash> {
-        let hashes = self.hashes.all().into_iter();
+        let hashes = self.member.reader().store().compaction_hashes().into_iter();
         hashes
             .map(|it| CompactionHash {
                 revision: it.revision,

@@ -27,7 +27,6 @@ use crate::limits::space::Space;
 use crate::net::busy_poll::BusyPoll;
 use crate::net::certificates::MemberTls;
 use crate::net::sockets::Sockets;
-use crate::tasks::compaction_hashes::CompactionHashes;
 use crate::tasks::erasure::Eraser;
 use crate::tasks::scrubber::Scrubber;
 use crate::tasks::timeline::Timeline;
@@ -124,7 +123,6 @@ fn maintenance(
         usage_log,
         timeline: Timeline::of(member, catalog, clock(), wall_clock(), &spec.config),
         has_custom_clock: spec.has_custom_clock,
-        compaction_hashes: CompactionHashes::of(member),
         transport,
         backups: Arc::default(),
         backup_rate: spec.backup_rate,
@@ -148,7 +146,6 @@ fn doctor_sources(
         space: resources.space.clone(),
         clients: resources.clients.clone(),
         backups: maintenance.backups.clone(),
-        hashes: maintenance.compaction_hashes.clone(),
         metrics,
         tls: tls.clone(),
         clock: spec.clock.clone(),

@@ -1,5 +1,5 @@
 //! Work that a member does in the background, each as a future that runs until the member stops: [`auto_compaction`] and
-//! compaction [`near_quota`], [`corruption`] checks with their [`compaction_hashes`], indexing its [`timeline`], sampling its
+//! compaction [`near_quota`], [`corruption`] checks, indexing its [`timeline`], sampling its
 //! [`usage`], and publishing its [`attributes`].
 //! `member/lifecycle/start.rs` spawns them. The threads of the backups publish their [`backup_status`] here.
 //!
@@ -8,7 +8,6 @@
 pub(crate) mod attributes;
 pub(crate) mod auto_compaction;
 pub(crate) mod backup_status;
-pub(crate) mod compaction_hashes;
 pub(crate) mod corruption;
 pub(crate) mod erasure;
 pub(crate) mod mended_read;

@@ -1,19 +1,42 @@
 //! Methods of earlier versions that have another name now, or follow from others.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
 use crate::change::Change;
-use crate::error::{FileError, RestoreError};
+use crate::error::{FileError, ReadError, RestoreError};
 use crate::follow::Follower;
+use crate::hash::HashResult;
+use crate::hub::CompactionObserver;
 use crate::maintainer::{DefragmentationStatus, UnpausedMaintenance};
 use crate::store_reader::StoreReader;
 use crate::stream::Export;
+use crate::view::View;
 
 /// The former name of [`UnpausedMaintenance`].
 #[deprecated(note = "use `UnpausedMaintenance`")]
 pub type Hurry = UnpausedMaintenance;
 
+impl View {
+    /// The same as [`View::hash_while`].
+    #[deprecated(note = "use `hash_while`, or `StoreReader::compaction_hash`")]
+    pub fn hash_checksums_while(
+        &self,
+        revision: i64,
+        is_wanted: impl Fn() -> bool,
+    ) -> Result<Option<HashResult>, ReadError> {
+        self.hash_while(revision, is_wanted)
+    }
+}
+
 impl StoreReader {
+    /// Sets the function that is told of each compaction. It must return at once.
+    #[deprecated(note = "the store hashes each compaction itself: use `compaction_hash`")]
+    pub fn observe_compactions(&self, observer: CompactionObserver) {
+        self.hub.compaction_observer.store(Some(Arc::new(observer)));
+    }
+
     /// True when the last compaction is [reclaimed](StoreReader::is_reclaimed_up_to).
     #[deprecated(note = "use `is_reclaimed_up_to` with `compact_revision`")]
     pub fn is_scrubbed(&self) -> bool {

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | write-behind | appends published changes to the open segment, and seals it | a batch, a lull or a request |
 //! | inspect | decides how a damaged record can be mended | a read that failed |
-//! | sweep | marks the changes made superfluous by a compaction; removes deleted keys from the index | write-behind |
+//! | sweep | marks the changes made superfluous by a compaction, and [hashes](hashing) it; removes deleted keys from the index | write-behind |
 //! | rewrite | replaces segments that are a quarter dead, small or damaged; drops dead ones unread | the sweep |
 //!
 //! The maintainer deletes no file. A replaced segment goes when no manifest and no view holds it: see
@@ -17,6 +17,7 @@
 //! No data is lost when the disk is full: changes that are not in a segment yet stay in the tail.
 
 mod erasure;
+mod hashing;
 mod inspect;
 mod passes;
 mod plan;
@@ -34,6 +35,7 @@ use crate::change::disk_bytes_max;
 use crate::engine::Engine;
 use crate::error::{FileError, StoreError};
 use crate::garbage::Garbage;
+use crate::maintainer::hashing::Hashing;
 use crate::maintainer::passes::Passes;
 use crate::maintainer::plan::Planner;
 use crate::maintainer::requests::Notifier;
@@ -187,6 +189,7 @@ pub(crate) struct Core {
     seal_request: Option<SealRequest>,
     garbage: Garbage,
     sweep: Sweep,
+    hashing: Hashing,
     planner: Planner,
     passes: Passes,
     rewrite: Option<Rewrite>,
@@ -219,6 +222,7 @@ impl Core {
             seal_request: None,
             garbage,
             sweep: Sweep::new(&state),
+            hashing: Hashing::default(),
             planner: Planner::default(),
             passes: Passes::default(),
             rewrite: None,
@@ -294,7 +298,7 @@ impl Core {
             self.swept_at = Some(self.now);
             return Ok(true);
         }
-        Ok(self.sweep.is_done() && self.plan(state, requests, done)?)
+        Ok(self.is_swept() && self.plan(state, requests, done)?)
     }
 
     /// The remaining pause before a sweep or a rewrite may go on. None if it may now.

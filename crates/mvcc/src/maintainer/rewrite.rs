@@ -143,7 +143,10 @@ impl Core {
         let kept = replaced.iter().map(|old| self.garbage.kept_size(old).logical_bytes);
         let written = new.as_ref().map_or(0, |new| new.slots.size().logical_bytes);
         assert_eq!(written, kept.sum::<u64>(), "a rewrite keeps all that is not droppable");
-        replaced.iter().for_each(|old| self.garbage.forget(old));
+        for old in replaced {
+            self.garbage.forget(old);
+            self.hashing.forget(old);
+        }
         if let Some(new) = &new {
             let mut slots = new.slots.starting_at(0);
             for ordinal in rewrite.dead_ordinals {

@@ -6,6 +6,7 @@ use kvorum_types::Revision;
 
 use crate::error::{FileError, ReadError};
 use crate::maintainer::Core;
+use crate::maintainer::hashing::{Inputs, Progress};
 use crate::record::Record;
 use crate::state::State;
 use crate::writer::Writer;
@@ -51,7 +52,7 @@ impl Sweep {
     }
 
     /// True when everything up to that revision is marked.
-    pub fn is_done(&self) -> bool {
+    fn is_done(&self) -> bool {
         self.next_replacing >= self.replacing_end && self.next_tombstone >= self.tombstone_end
     }
 
@@ -72,7 +73,7 @@ impl Core {
     pub(super) fn sweep(&mut self, state: &State) -> Result<bool, FileError> {
         // A sweep follows a newer compaction only after a rewrite has had its turn.
         let is_behind = state.compact_revision > self.sweep.revision;
-        if is_behind && self.sweep.is_done() && !self.planner.is_next {
+        if is_behind && self.is_swept() && !self.planner.is_next {
             // Under a steady load the newest compaction may always be in the tail.
             let awaited = *self.sweep.awaited.get_or_insert(state.compact_revision);
             let is_written =
@@ -86,17 +87,23 @@ impl Core {
                 Sweep { replacing_end, tombstone_end, revision, awaited: None, ..self.sweep };
             self.planner.set_changed();
             self.planner.is_next = true;
+            let compactions = self.engine.compactions.lock().pending_up_to(revision);
+            compactions.into_iter().for_each(|compaction| self.hashing.add(state, compaction));
         }
-        if self.sweep.is_done() {
+        if self.is_swept() {
             self.engine.swept_revision.store(self.sweep.revision, Ordering::Release);
             return Ok(false);
         }
         let changes = self.engine.config.compaction_step_changes as u64;
-        let was_busy = self.sweep_replacing(state, changes)?;
-        let was_busy = self.sweep_tombstones(state, changes)? || was_busy;
+        let mut was_busy = self.sweep_replacing(state, changes)?;
+        if self.hashing.sweep_end().is_some_and(|end| self.sweep.next_replacing >= end) {
+            self.continue_hash(state);
+            was_busy = true;
+        }
+        was_busy |= self.sweep_tombstones(state, changes)?;
         let dead_bytes = self.garbage.dead_bytes();
         self.engine.update(|state| State { dead_bytes, ..state.clone() });
-        if self.sweep.is_done() {
+        if self.is_swept() {
             self.engine.swept_revision.store(self.sweep.revision, Ordering::Release);
             // A missing record may be superfluous now.
             state.content.source.damage.set_changed();
@@ -104,9 +111,27 @@ impl Core {
         Ok(was_busy)
     }
 
+    /// True when everything up to the sweep's revision is marked and hashed.
+    pub(super) fn is_swept(&self) -> bool {
+        self.sweep.is_done() && self.hashing.sweep_end().is_none()
+    }
+
+    fn continue_hash(&mut self, state: &State) {
+        let inputs = Inputs {
+            state,
+            garbage: &self.garbage,
+            open: self.open.as_ref(),
+            step_records: self.engine.config.compaction_step_changes,
+        };
+        if let Progress::Ended(compaction, hash) = self.hashing.step(&inputs) {
+            self.engine.compactions.lock().finish(compaction, hash);
+        }
+    }
+
     /// Marks the versions that were replaced by the next changes.
     fn sweep_replacing(&mut self, state: &State, changes: u64) -> Result<bool, FileError> {
-        let end = self.sweep.replacing_end.min(self.sweep.next_replacing.saturating_add(changes));
+        let end = self.hashing.sweep_end().unwrap_or(self.sweep.replacing_end);
+        let end = end.min(self.sweep.next_replacing.saturating_add(changes));
         let is_busy = self.sweep.next_replacing < end;
         while self.sweep.next_replacing < end {
             let link = state.history.link(self.sweep.next_replacing);
@@ -160,6 +185,7 @@ impl Core {
         let lost = || FileError::corrupt(format!("no segment holds swept change {change}"));
         let (segment, slot) = state.content.segments.locate(change).ok_or_else(lost)?;
         self.garbage.mark(segment, &slot);
+        self.hashing.set_dead(segment, &slot);
         Ok(())
     }
 }

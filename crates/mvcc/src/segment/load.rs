@@ -28,10 +28,7 @@ impl Segment {
         known: Option<&Arc<Dictionary>>,
     ) -> Result<(Segment, KeyTable), FileError> {
         let damaged = |what| FileError::corrupt(format!("segment {}: {what}", seal.serial));
-        let table = KeyTable::read(&file, seal).or_else(|| {
-            file.set_damaged();
-            rebuild_key_table(&file, seal)
-        });
+        let table = KeyTable::read_or_rebuild(&file, seal);
         let table = table.ok_or_else(|| damaged("the key table and a record are damaged"))?;
         let mut slots = Slots::default();
         slots.extend(table.entries().map(|entry| entry.slot));
@@ -45,6 +42,16 @@ impl Segment {
             dictionary.map(|found| (*offset, found)).ok_or_else(|| damaged("malformed dictionary"))
         });
         Ok((Segment { file, slots, dictionary: dictionary.transpose()?, seal: Some(*seal) }, table))
+    }
+}
+
+impl KeyTable {
+    /// Reads the key table of a sealed segment, or rebuilds it if it is damaged. None if a record is damaged too.
+    pub fn read_or_rebuild(file: &SegmentFile, seal: &Seal) -> Option<KeyTable> {
+        KeyTable::read(file, seal).or_else(|| {
+            file.set_damaged();
+            rebuild_key_table(file, seal)
+        })
     }
 }
 

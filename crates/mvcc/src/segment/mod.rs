@@ -11,7 +11,6 @@
 //! Frames and key table say the same, so that either is checked against the other. A damaged key table is rebuilt from
 //! the frames. For a damaged frame the key table names the key, and the checksum that a copy must have.
 
-mod checksums;
 mod compression;
 mod directory;
 mod file;
@@ -27,7 +26,6 @@ mod writer;
 
 use std::sync::Arc;
 
-pub(crate) use checksums::Checksums;
 pub(crate) use compression::{Compressor, Decompressors, Dictionary, Sample};
 pub use directory::{KeptFiles, SegmentDirectory};
 pub(crate) use file::SegmentFile;

@@ -183,6 +183,11 @@ fn a_segment_without_live_data_is_deleted_unread() {
     }
     rig.compact();
     rig.files.disk.list_ops();
+    // The hash of the compaction reads the key tables.
+    while rig.reader().compaction_hashes().is_empty() {
+        rig.maintainer.step(Duration::ZERO).unwrap();
+    }
+    assert_eq!(rig.files.disk.take_ops().len(), 2);
     rig.settle();
     let ops = rig.files.disk.take_ops();
     assert!(ops.iter().all(|op| op.bytes == 0), "{ops:?}");

@@ -79,8 +79,6 @@ fn flip_each(is_running: bool) {
         is_running.then(flip);
         let count = damaged_count(&rig.view(), &peer.view());
         assert!(count <= 1, "byte {offset} takes {count} records");
-        let hashed = rig.view().hash_checksums_while(0, || true).unwrap();
-        assert_eq!(hashed, Some(peer.view().hash(0).unwrap()), "byte {offset}");
         assert!(rig.scrub() >= count as u64, "byte {offset}");
         lost_count += count;
         repair(&mut rig, &peer.view());

@@ -43,23 +43,6 @@ fn a_start_reads_the_key_tables_and_no_value() {
 }
 
 #[test]
-fn a_hash_of_checksums_reads_what_a_start_reads() {
-    let rig = opened(10_000);
-    let key_tables = take_reads(&rig);
-    let hashed = rig.view().hash_checksums_while(0, || true).unwrap();
-    assert_eq!(take_reads(&rig), key_tables);
-    assert_eq!(hashed, Some(rig.view().hash(0).unwrap()));
-}
-
-#[test]
-fn a_hash_of_checksums_omits_the_record_of_the_empty_key() {
-    let mut rig = opened(100);
-    rig.put("", b"");
-    let view = rig.reopened().view();
-    assert_eq!(view.hash_checksums_while(0, || true).unwrap(), Some(view.hash(0).unwrap()));
-}
-
-#[test]
 fn a_get_reads_one_record_once_and_a_list_of_keys_reads_nothing() {
     let rig = opened(1000);
     take_reads(&rig);

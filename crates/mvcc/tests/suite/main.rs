@@ -1,6 +1,7 @@
 //! One binary for all integration tests of this crate: each links the whole crate.
 
 mod churn;
+mod compaction_hashes;
 mod concurrency;
 mod crashes;
 mod damage;

@@ -214,7 +214,6 @@ impl Running {
                 self.tasks.spawn_on(busy_poll.clone().keep_awake(), &clients);
             }
         }
-        self.tasks.spawn(maintenance.compaction_hashes.run(member()));
         let indexed_revision = telemetry.metrics.catalog.indexed_revision.clone();
         self.tasks.spawn(timeline.clone().run(member(), indexed_revision));
         let policy = config.maintenance.auto_compaction;

@@ -3,9 +3,7 @@
 //! In half of the worlds one machine has diverged: it reports wrong hashes of its data, which the other judges need intact. For
 //! the same reason the alarm is judged, and not raised.
 
-use std::collections::BTreeMap;
 use std::future::ready;
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -30,8 +28,6 @@ struct Checker {
     endpoint: Endpoint,
     member: SimMember,
     diverged: Option<MachineId>,
-    /// The hashes of the compactions in the current run of each machine.
-    compactions: Arc<Mutex<BTreeMap<MachineId, Vec<CompactionHash>>>>,
 }
 
 impl World {
@@ -42,13 +38,10 @@ impl World {
         }
         let machine = MachineId(1 + self.random(self.profile().machine_count()));
         let diverged = (self.random(2) == 0).then_some(machine);
-        let compactions = Arc::default();
         let world = self.clone();
         self.spawn_on_each_run(move |machine, member| {
             let endpoint = Endpoint::of(&world, machine, &member);
-            let checker =
-                Checker { endpoint, member, diverged, compactions: Arc::clone(&compactions) };
-            checker.hash_compactions();
+            let checker = Checker { endpoint, member, diverged };
             async move { join(checker.run_rounds(), checker.run_self_checks()).await.0 }.boxed()
         });
     }
@@ -124,31 +117,25 @@ impl Checker {
         (Round { own_id: self.endpoint.me, own, answers }, liar.into_inner())
     }
 
-    fn hash_compactions(&self) {
-        let machine = self.endpoint.machine;
-        let is_diverged = self.is_diverged(machine);
-        let compactions = self.compactions.clone();
-        compactions.lock().remove(&machine);
-        self.member.reader().store().observe_compactions(Box::new(move |revision, view| {
-            if let Some(HashReply { hash, compact_revision, .. }) =
-                hash(&view, revision, is_diverged)
-            {
-                let hash = CompactionHash { revision, compact_revision, hash };
-                compactions.lock().entry(machine).or_default().push(hash);
-            }
-        }));
+    /// The hashes that the store of a member has computed for its last compactions.
+    fn compaction_hashes(&self, machine: MachineId, member: &SimMember) -> Vec<CompactionHash> {
+        let report = |HashResult { hash, compact_revision, revision }| {
+            let hash = hash ^ u32::from(self.is_diverged(machine));
+            CompactionHash { revision, compact_revision, hash }
+        };
+        member.reader().store().compaction_hashes().into_iter().map(report).collect()
     }
 
     async fn run_self_checks(&self) {
         let Endpoint { world, machine, .. } = &self.endpoint;
-        let hashes_of = |at| self.compactions.lock().get(&at).cloned().unwrap_or_default();
         let ask = async |peer: kvorum_machine::Member| {
-            self.endpoint.ask(&peer, |at, _| ready(hashes_of(at))).await.unwrap_or_default()
+            let reply = |at, member: SimMember| ready(self.compaction_hashes(at, &member));
+            self.endpoint.ask(&peer, reply).await.unwrap_or_default()
         };
         let mut check = SelfCheck::default();
         while !world.is_over() {
             world.sleep(SELF_CHECK_INTERVAL).await;
-            let own = hashes_of(*machine);
+            let own = self.compaction_hashes(*machine, &self.member);
             if !check.is_due(&own) {
                 continue;
             }
@@ -185,8 +172,7 @@ impl Checker {
 
 /// The hash at a revision, 0 for the newest.
 fn hash(view: &View, revision: i64, is_diverged: bool) -> Option<HashReply> {
-    let HashResult { hash, compact_revision, .. } =
-        view.hash_checksums_while(revision, || true).ok()??;
+    let HashResult { hash, compact_revision, .. } = view.hash(revision).ok()?;
     let hash = hash ^ u32::from(is_diverged);
     Some(HashReply { found: true, hash, compact_revision, revision: view.revision() })
 }

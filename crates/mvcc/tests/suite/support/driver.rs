@@ -24,6 +24,7 @@ pub struct Counts {
     pub opens_of_older: usize,
     pub defragmentations: usize,
     pub increments: usize,
+    pub compaction_hashes: usize,
     pub full_disks: usize,
     /// Checks of a store that had dropped tombstones, and of one whose files were less than half of its size.
     pub cleaned: usize,
@@ -235,12 +236,19 @@ impl Driver<'_> {
             let kind = kind[self.random.below(3).min(self.random.below(3)) as usize];
             self.files.disk.fail_nth(Some(kind), 1 + self.random.below(3), ErrorKind::StorageFull);
         }
-        let maintainer = &mut self.opened.as_mut().unwrap().1;
+        let (store, maintainer) = self.opened.as_mut().unwrap();
+        let known_hashes = store.reader().compaction_hashes();
         for _ in 0..1 + self.random.below(8) * self.random.below(12) {
             let done = maintainer.step(Duration::ZERO).unwrap();
             self.counts.full_disks += usize::from(done.lacks_space);
         }
         self.files.disk.clear_faults();
+        for hash in store.reader().compaction_hashes() {
+            if !known_hashes.contains(&hash) {
+                assert_eq!(hash, self.published.compaction_hashes[&hash.revision]);
+                self.counts.compaction_hashes += 1;
+            }
+        }
         let status = self.sealing.as_ref().map(|(sealing, _)| sealing.status());
         if let Some(SealStatus::Done(sealed)) = status {
             let (_, model) = self.sealing.take().unwrap();

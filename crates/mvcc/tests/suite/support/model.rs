@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use bytes::Bytes;
+use kvorum_mvcc::HashResult;
 use kvorum_types::{KeyRange, Revision};
 use prost::Message;
 
@@ -38,11 +39,19 @@ pub struct Model {
     pub compacted: i64,
     /// The time that new changes get.
     pub second: u64,
+    /// The hash before each compaction, by its revision.
+    pub compaction_hashes: BTreeMap<i64, HashResult>,
 }
 
 impl Model {
     pub fn new() -> Model {
-        Model { stored: Vec::new(), revision: 1, compacted: -1, second: 0 }
+        Model {
+            stored: Vec::new(),
+            revision: 1,
+            compacted: -1,
+            second: 0,
+            compaction_hashes: BTreeMap::new(),
+        }
     }
 
     /// The newest change up to a revision for every key in a range, including tombstones.
@@ -79,6 +88,9 @@ impl Model {
 
     /// Drops the changes that etcd's compaction drops.
     pub fn compact(&mut self, at: i64) {
+        let hash =
+            HashResult { hash: self.hash(at), compact_revision: self.compacted, revision: at };
+        self.compaction_hashes.insert(at, hash);
         let newest = self.newest(&KeyRange::all(), at).into_values();
         let kept: Vec<Revision> = newest
             .filter(|stored| !stored.is_tombstone || stored.revision.main == at)

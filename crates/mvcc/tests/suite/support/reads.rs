@@ -119,7 +119,6 @@ pub fn check_history(view: &View, model: &Model, random: &mut Random) {
         let hash = hash.unwrap();
         assert_eq!((hash.revision, hash.compact_revision), (at, model.compacted));
         assert_eq!(hash.hash, model.hash(at), "hash at {at}");
-        assert_eq!(view.hash_checksums_while(at, || true).unwrap(), Some(hash));
     }
     if (model.compacted.max(1) + 1..=model.revision).contains(&at) {
         let stored = model.stored.iter().find(|stored| stored.revision.main == at).unwrap();

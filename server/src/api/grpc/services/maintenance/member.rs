@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use kvorum_mvcc::{HashResult, Read, View};
+use kvorum_mvcc::{CompactionHash, HashResult, Read, View};
 use kvorum_proto::admin::{CompareRequest, CompareResponse};
 use kvorum_proto::api::etcdserverpb::{
     DowngradeInfo, HashKvRequest, HashKvResponse, HashRequest, HashResponse, MoveLeaderRequest,
@@ -11,6 +11,7 @@ use kvorum_proto::api::etcdserverpb::{
 };
 use kvorum_proto::errors::EtcdError;
 use kvorum_types::MemberId;
+use tokio::time::sleep;
 
 use super::alarm;
 use crate::api::errors::CallError;
@@ -18,6 +19,9 @@ use crate::api::grpc::call::Call;
 use crate::api::grpc::context::{Context, Permit};
 use crate::api::grpc::wire::reply::frame;
 use crate::config::version::{self, VERSIONS};
+
+/// The interval at which a call looks whether the hash of a compaction is ready.
+const HASH_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// The time after the start of a transfer until which `MoveLeader` waits for the new leader's first read. etcdctl waits 5 s.
 const MOVE_WAIT_MAX: Duration = Duration::from_secs(3);
@@ -149,7 +153,7 @@ pub(crate) async fn hash_kv(call: Call<'_>) -> Result<Bytes, CallError> {
     let HashKvRequest { revision } = call.accept()?;
     let context = call.context;
     call.admit_recovery_read().await?;
-    if let Some(found) = context.maintenance(&call.permit).compaction_hashes.find(revision).await {
+    if let Some(found) = compaction_hash(context, &call.permit, revision).await {
         call.permit.confirm(context)?;
         return frame(&hash_kv_response(context, context.reader().revision(), found));
     }
@@ -159,6 +163,26 @@ pub(crate) async fn hash_kv(call: Call<'_>) -> Result<Bytes, CallError> {
     let found = hashed(context, view, revision).await?;
     context.telemetry.metrics.operations.hash_of_revision.observe(since.elapsed());
     frame(&hash_kv_response(context, newest_revision, found))
+}
+
+/// The hash that the store computes while it sweeps a compaction to `revision`. None if the member has not seen that compaction,
+/// for example because it got its state as a snapshot, or if a full disk holds up the sweep.
+async fn compaction_hash(context: &Context, permit: &Permit, revision: i64) -> Option<HashResult> {
+    let store = context.member.store(permit);
+    let mut unpaused = None;
+    loop {
+        match store.compaction_hash(revision) {
+            CompactionHash::Known(hash) => return Some(hash),
+            CompactionHash::Unknown => return None,
+            CompactionHash::Pending if store.lacks_space() || context.member.is_stopped() => {
+                return None;
+            }
+            CompactionHash::Pending => {
+                unpaused.get_or_insert_with(|| store.unpause());
+                sleep(HASH_POLL_INTERVAL).await;
+            }
+        }
+    }
 }
 
 fn hash_kv_response(context: &Context, revision: i64, found: HashResult) -> HashKvResponse {

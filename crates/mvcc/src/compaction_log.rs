@@ -1,0 +1,82 @@
+//! The last compactions of a store, and their hashes.
+
+use std::collections::VecDeque;
+
+use crate::hash::HashResult;
+
+/// The number of hashes that are remembered, as in etcd. No more compactions than this wait for theirs.
+const HASHES_MAX: usize = 10;
+
+/// A compaction.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) struct Compaction {
+    /// The revision of the compaction before it, or -1 if there was none.
+    pub previous_revision: i64,
+    pub revision: i64,
+}
+
+/// The hash of the history at the revision of a compaction, as it was before that compaction.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum CompactionHash {
+    /// The result of [`View::hash`](crate::View::hash) at that revision, just before the compaction.
+    Known(HashResult),
+    /// The maintainer has yet to compute it.
+    Pending,
+    /// This store has not seen such a compaction among its last ones, or could not hash it.
+    Unknown,
+}
+
+/// The compactions that wait for the [maintainer](crate::maintainer) to hash them, and the last hashes. Both lists have the
+/// oldest first.
+#[derive(Debug, Default)]
+pub(crate) struct CompactionLog {
+    pending: VecDeque<Compaction>,
+    hashes: VecDeque<HashResult>,
+}
+
+impl CompactionLog {
+    /// Adds a compaction that is about to be published.
+    pub fn push(&mut self, compaction: Compaction) {
+        // There is nothing up to revision 0, and HashKV takes 0 for the newest revision.
+        if compaction.revision > 0 {
+            push_limited(&mut self.pending, compaction);
+        }
+    }
+
+    /// The compactions up to a revision that have no hash yet.
+    pub fn pending_up_to(&self, revision: i64) -> Vec<Compaction> {
+        self.pending.iter().copied().take_while(|pending| pending.revision <= revision).collect()
+    }
+
+    /// Ends the wait of a compaction.
+    pub fn finish(&mut self, compaction: Compaction, hash: Option<HashResult>) {
+        self.pending.retain(|pending| pending.revision > compaction.revision);
+        hash.into_iter().for_each(|hash| push_limited(&mut self.hashes, hash));
+    }
+
+    /// Takes over the hashes of the store that this one replaces, which has the same history.
+    pub fn inherit(&mut self, replaced: &CompactionLog) {
+        self.hashes.clone_from(&replaced.hashes);
+    }
+
+    pub fn find(&self, revision: i64) -> CompactionHash {
+        match self.hashes.iter().find(|hash| hash.revision == revision) {
+            Some(hash) => CompactionHash::Known(*hash),
+            None if self.pending.iter().any(|it| it.revision == revision) => {
+                CompactionHash::Pending
+            }
+            None => CompactionHash::Unknown,
+        }
+    }
+
+    pub fn hashes(&self) -> Vec<HashResult> {
+        self.hashes.iter().copied().collect()
+    }
+}
+
+fn push_limited<T>(list: &mut VecDeque<T>, item: T) {
+    if list.len() == HASHES_MAX {
+        list.pop_front();
+    }
+    list.push_back(item);
+}
