@@ -1,9 +1,13 @@
 //! The part of a defragmentation that removes the traces of compacted changes: tombstones, and pieces in dictionaries.
 //!
-//! A dictionary holds pieces of the records that it was trained on, and is copied from segment to segment. Its origin is
-//! not recorded. So every dictionary from before the compaction counts as **stale**. Each segment with one is rewritten
-//! with a new dictionary, which is trained on the live records of that segment alone.
+//! A dictionary holds pieces of the records that it was trained on, and is copied from segment to segment. It lists those records,
+//! and it is **stale** if a compaction has made one of them superfluous. Each segment with a stale dictionary is rewritten with a
+//! new one, which is trained on the live records of that segment alone. So the new dictionary becomes stale only if its own
+//! segment loses a record, and an erasure rewrites that segment anyway.
+//!
+//! A dictionary of version 0.4.0 or older has no list, and counts as stale.
 
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use crate::maintainer::Core;
@@ -12,12 +16,10 @@ use crate::segment::{Dictionary, Sample, Segment, Slot, Wait};
 use crate::state::State;
 
 /// The dictionaries that a defragmentation replaces.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug, Default)]
 pub(super) struct StaleDictionaries {
-    /// The serial of the newest file whose dictionary is stale.
-    pub last_serial: u64,
-    /// The compaction revision that was swept when they were declared stale.
-    pub revision: i64,
+    /// The files that had one when the defragmentation began. A rewrite of such a file never makes another.
+    pub serials: BTreeSet<u64>,
     /// True after a rewrite has run out of space, because its records compressed less than before.
     pub may_grow: bool,
 }
@@ -25,8 +27,33 @@ pub(super) struct StaleDictionaries {
 impl Core {
     /// True if the segment's dictionary may hold pieces of changes that the running defragmentation has to erase.
     pub(super) fn has_stale_dictionary(&self, segment: &Segment) -> bool {
-        let is_covered = |stale: StaleDictionaries| segment.file.serial <= stale.last_serial;
-        segment.dictionary().is_some() && self.passes.stale_dictionaries().is_some_and(is_covered)
+        let stale = self.passes.stale_dictionaries();
+        stale.is_some_and(|stale| stale.serials.contains(&segment.file.serial))
+    }
+
+    /// Finds the segments whose dictionaries may hold pieces of the changes that were swept so far.
+    pub(super) fn find_stale_dictionaries(&self, state: &State) -> StaleDictionaries {
+        let mut stale = StaleDictionaries::default();
+        if self.sweep.revision() <= 0 {
+            return stale;
+        }
+        let segments = &state.content.segments;
+        let is_live = |change| {
+            segments.locate(change).is_some_and(|(one, slot)| !self.garbage.is_dead(one, &slot))
+        };
+        // Many segments share one dictionary.
+        let mut is_clean_by_address = HashMap::new();
+        for segment in segments.iter() {
+            let Some(dictionary) = segment.dictionary() else { continue };
+            let is_clean =
+                is_clean_by_address.entry(Arc::as_ptr(dictionary)).or_insert_with(|| {
+                    dictionary.sources().is_some_and(|changes| changes.into_iter().all(is_live))
+                });
+            if !*is_clean {
+                stale.serials.insert(segment.file.serial);
+            }
+        }
+        stale
     }
 
     /// Trains a dictionary on records from all over these segments that are live, and compressed now. None if there are none.
@@ -43,7 +70,7 @@ impl Core {
         let lengths = candidates().map(|(_, slot)| slot.record_bytes as usize);
         let stride = sample.stride(lengths);
         for (segment, slot) in candidates().step_by(stride) {
-            let add = |_: &Slot, record: Record| sample.add(record.bytes());
+            let add = |slot: &Slot, record: Record| sample.add(slot.change, record.bytes());
             // The rewrite meets the same damage, and handles it.
             let _ = state.content.source.read(segment, &[slot], Wait::Allowed, add);
         }

@@ -41,8 +41,6 @@ pub(super) struct Passes {
     /// The `end` of the last cleaning pass, even of one that a missing record has stopped.
     cleaned_end: u64,
     defragmentation: Option<Requested>,
-    /// No dictionary holds pieces of changes that a compaction up to this revision has removed. 0 after a start.
-    erased_revision: i64,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -72,18 +70,18 @@ struct Requested {
     tombstone_revision_max: i64,
     /// None until that compaction is swept.
     pass: Option<Pass>,
-    /// None before that, and if no compaction has come since the last defragmentation.
-    stale: Option<StaleDictionaries>,
+    /// Empty before that.
+    stale: StaleDictionaries,
 }
 
 impl Passes {
-    pub fn stale_dictionaries(&self) -> Option<StaleDictionaries> {
-        self.defragmentation.as_ref()?.stale
+    pub fn stale_dictionaries(&self) -> Option<&StaleDictionaries> {
+        Some(&self.defragmentation.as_ref()?.stale)
     }
 
     /// Notes that a rewrite has run out of space. The next ones ask for as much as their records take without compression.
     pub fn expect_growth(&mut self) {
-        if let Some(Requested { stale: Some(stale), .. }) = &mut self.defragmentation {
+        if let Some(Requested { stale, .. }) = &mut self.defragmentation {
             stale.may_grow = true;
         }
     }
@@ -129,7 +127,7 @@ impl Core {
                 revision,
                 tombstone_revision_max,
                 pass: None,
-                stale: None,
+                stale: StaleDictionaries::default(),
             });
             self.planner.set_changed();
         }
@@ -153,10 +151,6 @@ impl Core {
         if left().next().is_some() || self.passes.cleaning.is_some() {
             return;
         }
-        let is_whole = fragmented().next().is_none();
-        if let Some(stale) = self.passes.stale_dictionaries().filter(|_| is_whole) {
-            self.passes.erased_revision = stale.revision;
-        }
         self.passes.defragmentation = None;
         request.end(DefragmentationStatus::Done);
     }
@@ -164,16 +158,14 @@ impl Core {
     /// Starts the pass of a defragmentation once its compaction is swept.
     fn begin_defragmentation(&mut self, state: &State) {
         let pass = self.new_pass(state);
+        let is_due = |it: &mut Requested| it.pass.is_none() && it.revision <= pass.revision;
+        let Some(requested) = self.passes.defragmentation.take_if(is_due) else { return };
         let has_tombstones = self.kept_tombstone_bytes(state) > 0;
-        let is_due = |it: &&mut Requested| it.pass.is_none() && it.revision <= pass.revision;
-        let Some(requested) = self.passes.defragmentation.as_mut().filter(is_due) else { return };
-        requested.pass = Some(pass);
         let revision = pass.revision.min(requested.tombstone_revision_max.saturating_add(1));
-        if pass.revision > self.passes.erased_revision {
-            let Pass { last_serial, revision } = pass;
-            requested.stale = Some(StaleDictionaries { last_serial, revision, may_grow: false });
-            self.compressor = Compressor::new(&self.engine.config, None);
-        }
+        let stale = self.find_stale_dictionaries(state);
+        self.passes.defragmentation = Some(Requested { pass: Some(pass), stale, ..requested });
+        // The compressor's dictionary and its sample may have compacted records too.
+        self.compressor = Compressor::new(&self.engine.config, None);
         let end = state.content.change_at(Revision::new(revision, 0));
         let end = end.min(self.sweep.tombstone_end());
         let begun_end = self.passes.cleaning.map_or(0, |cleaning| cleaning.end);

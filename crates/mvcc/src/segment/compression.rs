@@ -10,6 +10,7 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 use zstd::zstd_safe::{CCtx, CDict, DCtx, DDict, compress_bound};
 
+use super::sources;
 use crate::config::Config;
 
 /// The fastest level. With a dictionary, higher ones save little more.
@@ -57,6 +58,11 @@ impl Dictionary {
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
     }
+
+    /// The numbers of the changes that it was trained on. None for a dictionary of version 0.4.0 or older.
+    pub fn sources(&self) -> Option<Vec<u64>> {
+        sources::read(&self.bytes)
+    }
 }
 
 /// Compresses records where that pays.
@@ -94,12 +100,12 @@ impl Compressor {
     }
 
     /// Adds a record to the sample if one is being taken, and trains a dictionary once it is complete.
-    pub fn sample(&mut self, record: &[u8]) {
+    pub fn sample(&mut self, change: u64, record: &[u8]) {
         if self.skipped_bytes > 0 || record.len() < self.record_bytes_min {
             self.skipped_bytes = self.skipped_bytes.saturating_sub(record.len() as u64);
             return;
         }
-        self.sample.add(record);
+        self.sample.add(change, record);
         if self.sample.is_full() {
             self.skipped_bytes = self.sample_distance * self.sample.records.len() as u64;
             let sample = self.sample.take();
@@ -137,13 +143,15 @@ pub(crate) struct Sample {
     /// The beginnings of the records, one after the other, and their lengths.
     records: Vec<u8>,
     lengths: Vec<usize>,
+    /// The change number of each record.
+    changes: Vec<u64>,
     full_bytes: usize,
 }
 
 impl Sample {
     pub fn new(config: &Config) -> Sample {
         let full_bytes = config.batch_bytes.saturating_mul(2).max(SAMPLE_BYTES_MIN);
-        Sample { records: Vec::new(), lengths: Vec::new(), full_bytes }
+        Sample { records: Vec::new(), lengths: Vec::new(), changes: Vec::new(), full_bytes }
     }
 
     /// The distance between two sampled records at which those of these lengths fill a sample.
@@ -153,11 +161,12 @@ impl Sample {
     }
 
     /// Adds a record, unless the sample is full.
-    pub fn add(&mut self, record: &[u8]) {
+    pub fn add(&mut self, change: u64, record: &[u8]) {
         if !self.is_full() {
             let sampled = record.get(..SAMPLED_BYTES_MAX).unwrap_or(record);
             self.records.extend_from_slice(sampled);
             self.lengths.push(sampled.len());
+            self.changes.push(change);
         }
     }
 
@@ -167,7 +176,9 @@ impl Sample {
         let beginning = self.records.get(..bytes_max).filter(|bytes| !bytes.is_empty())?;
         // Training fails on very few records. Any bytes are a valid dictionary, though a poorer one.
         let trained = zstd::dict::from_continuous(&self.records, &self.lengths, bytes_max);
-        Dictionary::new(trained.unwrap_or_else(|_| beginning.to_vec()))
+        let mut bytes = trained.unwrap_or_else(|_| beginning.to_vec());
+        sources::append(&self.changes, &mut bytes);
+        Dictionary::new(bytes)
     }
 
     fn is_full(&self) -> bool {
@@ -182,7 +193,8 @@ impl Sample {
 
     /// Returns the records so far, and begins anew.
     fn take(&mut self) -> Sample {
-        let empty = Sample { records: Vec::new(), lengths: Vec::new(), ..*self };
+        let empty =
+            Sample { records: Vec::new(), lengths: Vec::new(), changes: Vec::new(), ..*self };
         std::mem::replace(self, empty)
     }
 }
@@ -235,7 +247,7 @@ mod tests {
     #[test]
     fn small_puts_are_neither_sampled_nor_compressed() {
         let mut compressor = Compressor::new(&Config::default(), None);
-        compressor.sample(&[7; 511]);
+        compressor.sample(0, &[7; 511]);
         assert!(compressor.sample.records.is_empty());
         let dictionary = Dictionary::new(vec![7; 256]).unwrap();
         assert!(compressor.compress(&[7; 511], &dictionary).is_none());

@@ -22,6 +22,7 @@ mod read;
 mod set;
 mod slot;
 mod slots;
+mod sources;
 mod writer;
 
 use std::sync::Arc;

@@ -158,7 +158,7 @@ impl Batch {
             }
             // The key of a tombstone must not outlive it, and the compressor's dictionary is for new records.
             None if stored.is_tombstone || self.inherited.is_some() => {}
-            None => compressor.sample(record),
+            None => compressor.sample(stored.change, record),
         }
         let used = self.dictionary.as_ref().map(|(_, dictionary)| dictionary);
         let used = used.or(self.inherited.as_ref()).or(compressor.dictionary()).cloned();

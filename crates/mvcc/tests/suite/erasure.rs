@@ -1,5 +1,7 @@
 //! After a defragmentation no file holds anything of the changes that a compaction has removed.
 
+use std::time::Duration;
+
 use kvorum_mvcc::DefragmentationStatus;
 
 use crate::support::{Random, Rig, contents, object, uncached_options};
@@ -73,6 +75,30 @@ fn records_stay_compressed_and_a_second_defragmentation_rewrites_nothing() {
     let paths = rig.files.paths();
     defragment(&mut rig);
     assert_eq!(rig.files.paths(), paths);
+}
+
+#[test]
+fn erasing_one_record_of_ten_times_the_segments_rewrites_as_many() {
+    let [few, many] = [3, 30].map(|segment_count| {
+        // Segments of this size are not small, so none are joined.
+        let mut rig = Rig::new(uncached_options(64 << 10));
+        (0..segment_count).for_each(|number| write_objects(&mut rig, &format!("{number}/")));
+        let mut rig = rig.reopened();
+        assert!(2 * rig.files.bytes() < rig.reader().sizes().stored_bytes, "it is compressed");
+        // This record is between the first two samples.
+        rig.delete("0/50");
+        rig.put("later", b"value");
+        rig.compact();
+        rig.settle();
+        let request = rig.reader().defragment();
+        let mut rewritten_count = 0;
+        while request.status() != DefragmentationStatus::Done {
+            rewritten_count += rig.maintainer.step(Duration::ZERO).unwrap().written_count;
+            rig.files.remove_unused(Duration::ZERO);
+        }
+        rewritten_count
+    });
+    assert!(few >= KEY_COUNT - 1 && many <= few, "{few} records, then {many}");
 }
 
 #[test]
