@@ -65,6 +65,12 @@ impl Config {
         self.batch_bytes.min(self.tail_bytes_max) as u64
     }
 
+    /// The size of a key table at which its segment is full. The table is in memory until the segment is sealed, and with short
+    /// records it is nearly as large as the segment.
+    pub(crate) fn key_table_bytes(&self) -> u64 {
+        (self.segment_bytes / 8).max(1 << 20)
+    }
+
     /// True if the maintainer must be woken because the tail has grown from `before` to `after` bytes: it has its
     /// first block, or a whole batch. In between, write-behind waits for a lull, which no publish announces.
     pub(crate) fn is_tail_due(&self, before: u64, after: u64) -> bool {

@@ -136,7 +136,7 @@ impl Restore {
         writer.append(&self.batch, &mut self.compressor)?;
         self.batch.clear();
         self.batch_bytes = 0;
-        if writer.bytes() >= self.directory.config().segment_bytes {
+        if writer.is_full(self.directory.config()) {
             self.seal()?;
         }
         Ok(())

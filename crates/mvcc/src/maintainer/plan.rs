@@ -211,9 +211,10 @@ impl Core {
                 let segment = &sealed[*index];
                 let more = kept_bytes(*index);
                 let is_cheap = self.is_small(segment) && more <= bytes + config.block_bytes as u64;
-                let joined_bytes = bytes + more + table_bytes + self.kept_table_bytes(segment);
+                let joined_table_bytes = table_bytes + self.kept_table_bytes(segment);
                 is_usable[*index]
-                    && joined_bytes <= config.segment_bytes
+                    && bytes + more + joined_table_bytes <= config.segment_bytes
+                    && joined_table_bytes <= config.key_table_bytes()
                     && (is_cheap || self.is_segment_due(segment))
                     && (self.may_grow(segment) || segment.is_readable_with(dictionary))
             };

@@ -26,8 +26,7 @@ impl Core {
         let tail = &state.content.tail;
         let end = self.seal_request.as_ref().map_or(tail.end(), |request| request.end);
         assert!((tail.start()..=tail.end()).contains(&end), "a seal at {end} is not in the tail");
-        let segment_bytes = self.engine.config.segment_bytes;
-        if self.open.as_ref().is_some_and(|open| open.bytes() >= segment_bytes) {
+        if self.open.as_ref().is_some_and(|open| open.is_full(&self.engine.config)) {
             self.seal_open()?;
         } else if tail.start() < end && (is_forced || self.is_due(state)) {
             done.written_count += self.write_batch(state, end)?;

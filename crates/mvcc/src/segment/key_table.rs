@@ -3,7 +3,7 @@
 use super::Seal;
 use super::compression::may_expand_to;
 use super::file::SegmentFile;
-use super::slot::Slot;
+use super::slot::{Encoding, Slot};
 use crate::record::{Fields, Record};
 use crate::varint;
 
@@ -42,7 +42,7 @@ impl KeyTable {
     pub fn push(&mut self, slot: &Slot, record: &Record, checksum: u32) {
         let fields = record.fields();
         let into = &mut self.entries;
-        slot.encode(&self.last, into);
+        slot.encode(&self.last, Encoding::File, into);
         into.extend_from_slice(&checksum.to_le_bytes());
         varint::put_bytes(into, fields.key);
         if !slot.is_tombstone {
@@ -111,7 +111,7 @@ impl Seal {
 }
 
 fn take_entry<'a>(last: &Slot, from: &mut &'a [u8]) -> Option<KeyEntry<'a>> {
-    let slot = last.decode_next(from)?;
+    let slot = last.decode_next(Encoding::File, from)?;
     let checksum = varint::take_fixed(from)?;
     let mut fields = Fields::tombstone(varint::take_bytes(from)?);
     if !slot.is_tombstone {

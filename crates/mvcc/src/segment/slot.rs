@@ -15,7 +15,17 @@ const HAS_CHANGE: u8 = 1 << 1;
 const HAS_REVISION: u8 = 1 << 2;
 const HAS_SECOND: u8 = 1 << 3;
 const HAS_GAP: u8 = 1 << 4;
-const KNOWN_FLAGS: u8 = (HAS_GAP << 1) - 1;
+/// The change has the next sub revision of the same transaction. Only slots in memory use this flag.
+const IS_NEXT_SUB: u8 = 1 << 5;
+
+/// Where encoded slots are kept.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum Encoding {
+    /// In a key table, whose format is fixed.
+    File,
+    /// In memory, where a change of a large transaction takes three bytes less.
+    Memory,
+}
 
 /// Everything that is known of a change without reading it. The default is the slot before the first.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -61,36 +71,52 @@ impl Slot {
     }
 
     /// Appends the encoded slot. It usually takes five bytes.
-    pub fn encode(&self, before: &Slot, into: &mut Vec<u8>) {
-        let changes = self.change - before.change;
-        let gap = self.offset - before.end();
-        let mains = self.revision.main.abs_diff(before.revision.main);
-        let sub = self.revision.sub.cast_unsigned();
-        let fields: [(u8, bool, &[u64]); 5] = [
-            (IS_TOMBSTONE, self.is_tombstone, &[]),
-            (HAS_CHANGE, changes != 1, &[changes]),
-            (HAS_REVISION, (mains, sub) != (1, 0), &[mains, sub]),
-            (HAS_SECOND, self.second != before.second, &[self.second]),
-            (HAS_GAP, gap != 0, &[gap]),
-        ];
-        let present = || fields.iter().filter(|(_, is_present, _)| *is_present);
-        into.push(present().map(|(flag, ..)| flag).sum());
-        present().flat_map(|(.., numbers)| *numbers).for_each(|number| varint::put(into, *number));
+    #[inline]
+    pub(super) fn encode(&self, before: &Slot, encoding: Encoding, into: &mut Vec<u8>) {
+        let flags_at = into.len();
+        let mut flags = if self.is_tombstone { IS_TOMBSTONE } else { 0 };
+        into.push(0);
+        if self.change != before.change + 1 {
+            flags |= HAS_CHANGE;
+            varint::put(into, self.change - before.change);
+        }
+        let Revision { main, sub } = before.revision;
+        if encoding == Encoding::Memory && self.revision == Revision::new(main, sub + 1) {
+            flags |= IS_NEXT_SUB;
+        } else if self.revision != Revision::new(main + 1, 0) {
+            flags |= HAS_REVISION;
+            varint::put(into, self.revision.main.abs_diff(main));
+            varint::put(into, self.revision.sub.cast_unsigned());
+        }
+        if self.second != before.second {
+            flags |= HAS_SECOND;
+            varint::put(into, self.second);
+        }
+        if self.offset != before.end() {
+            flags |= HAS_GAP;
+            varint::put(into, self.offset - before.end());
+        }
+        into[flags_at] = flags;
         varint::put(into, u64::from(self.frame_bytes));
         varint::put(into, u64::from(self.record_bytes));
     }
 
     /// Takes the slot after this one from the front of `from`. None if there is none, or it is malformed.
     #[inline(always)]
-    pub fn decode_next(&self, from: &mut &[u8]) -> Option<Slot> {
-        let flags = from.split_off_first().filter(|flags| **flags & !KNOWN_FLAGS == 0)?;
+    pub(super) fn decode_next(&self, encoding: Encoding, from: &mut &[u8]) -> Option<Slot> {
+        let last_flag = if encoding == Encoding::Memory { IS_NEXT_SUB } else { HAS_GAP };
+        let flags = *from.split_off_first().filter(|flags| **flags < last_flag << 1)?;
         let mut take_or = |flag, usual| match flags & flag {
             0 => Some(usual),
             _ => varint::take(from),
         };
         let change = self.change.checked_add(take_or(HAS_CHANGE, 1)?)?;
-        let main = self.revision.main.checked_add_unsigned(take_or(HAS_REVISION, 1)?)?;
-        let sub = i64::try_from(take_or(HAS_REVISION, 0)?).ok()?;
+        let (usual_mains, usual_sub) = match flags & IS_NEXT_SUB {
+            0 => (1, 0),
+            _ => (0, self.revision.sub.cast_unsigned() + 1),
+        };
+        let main = self.revision.main.checked_add_unsigned(take_or(HAS_REVISION, usual_mains)?)?;
+        let sub = i64::try_from(take_or(HAS_REVISION, usual_sub)?).ok()?;
         let second = take_or(HAS_SECOND, self.second)?;
         let offset = self.end().checked_add(take_or(HAS_GAP, 0)?)?;
         Some(Slot {

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use super::slot::{Size, Slot};
+use super::slot::{Encoding, Size, Slot};
 
 /// The most slots that a lookup decodes.
 const GROUP_SLOTS: usize = 32;
@@ -49,7 +49,7 @@ impl Slots {
             if index.is_multiple_of(GROUP_SLOTS) {
                 groups.push((self.last, encoded.len()));
             }
-            slot.encode(&self.last, &mut encoded);
+            slot.encode(&self.last, Encoding::Memory, &mut encoded);
             self.size += slot.size();
             self.last = slot;
         }
@@ -132,7 +132,7 @@ impl Iterator for SlotIter<'_> {
         if self.rest.is_empty() {
             self.rest = self.chunks.next().map_or(&[], |(_, chunk)| &chunk.encoded);
         }
-        self.next = slot.decode_next(&mut self.rest);
+        self.next = slot.decode_next(Encoding::Memory, &mut self.rest);
         Some(slot)
     }
 }

@@ -10,6 +10,7 @@ use super::slot::Slot;
 use super::slots::Slots;
 use super::{Seal, Segment};
 use crate::change::StoredChange;
+use crate::config::Config;
 use crate::error::FileError;
 
 /// The usual length of a frame without its payload.
@@ -61,9 +62,11 @@ impl SegmentWriter {
         &self.table
     }
 
-    /// The length of the frames and of the key table so far.
-    pub fn bytes(&self) -> u64 {
-        self.segment.slots.last().end() + self.table.bytes() as u64
+    /// True when it is time to seal the segment.
+    pub fn is_full(&self, config: &Config) -> bool {
+        let table_bytes = self.table.bytes() as u64;
+        self.segment.slots.last().end() + table_bytes >= config.segment_bytes
+            || table_bytes >= config.key_table_bytes()
     }
 
     /// Appends changes in one write. They can be read at once, and are durable after [`SegmentWriter::seal`].
