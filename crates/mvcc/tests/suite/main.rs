@@ -3,6 +3,7 @@
 mod churn;
 mod compaction_hashes;
 mod concurrency;
+mod costs;
 mod crashes;
 mod damage;
 mod dictionaries;

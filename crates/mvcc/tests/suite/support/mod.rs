@@ -14,7 +14,7 @@ use kvorum_mvcc::{Config, Export, Maintainer, SealStatus, Sealed, Store};
 
 pub use files::{Files, fresh};
 pub use kvorum_random::Random;
-pub use reads::contents;
+pub use reads::{check_selection, contents};
 pub use rig::Rig;
 
 /// Small limits for blocks, batches and steps, so that short histories reach every code path.
