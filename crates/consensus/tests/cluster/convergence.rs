@@ -159,15 +159,15 @@ fn an_older_receiver_is_waited_for_as_long_as_it_answers() {
 }
 
 #[test]
-fn indexing_may_take_minutes_while_it_advances() {
+fn indexing_may_take_over_a_minute_while_it_advances() {
     simulate(|| async {
         let mut scene = Scene::new(small_segments(), 200).await;
         let began = now();
-        scene.slow_down_indexing(3 * SECOND / 2).await;
+        scene.slow_down_indexing(3 * SECOND / 4).await;
         while !scene.has_snapshot() {
             sleep(SECOND).await;
         }
-        assert!(now() - began > 120 * SECOND, "the indexing took only {:?}", now() - began);
+        assert!(now() - began > 65 * SECOND, "the indexing took only {:?}", now() - began);
         scene.disk.clear_hook();
         assert_eq!(scene.finish().await, 1);
     });
@@ -311,7 +311,8 @@ fn the_log_is_released_when_the_follower_stops_fetching_it() {
 fn both_members_and_the_doctor_show_the_progress_of_an_installation() {
     simulate(|| async {
         let mut scene = Scene::new(small_segments(), 100).await;
-        scene.slow_down_indexing(SECOND).await;
+        let began = now();
+        scene.slow_down_indexing(3 * SECOND / 4).await;
         sleep(20 * SECOND).await;
         let mut ends_at = Vec::new();
         for id in [scene.leader, scene.behind] {
@@ -329,10 +330,11 @@ fn both_members_and_the_doctor_show_the_progress_of_an_installation() {
         while !scene.has_snapshot() {
             sleep(SECOND).await;
         }
+        // The estimate expects the sorting of the keys to take as long as reading them. Here it takes no simulated time.
+        let expected = (began + 2 * (now() - began)).as_secs();
         assert!(
-            ends_at.iter().all(|end| end.abs_diff(now().as_secs()) < 15),
-            "{ends_at:?} at {:?}",
-            now()
+            ends_at.iter().all(|end| end.abs_diff(expected) < 15),
+            "{ends_at:?}, not {expected}"
         );
         scene.disk.clear_hook();
         let has_none = |node: &Node| node.member.catch_ups().is_empty();

@@ -1,9 +1,9 @@
-//! What the index knows of one change of a key.
+//! The index entry of one change of a key.
 
 use super::table::Table;
 
 /// The number of columns that a head takes in a [`Table`].
-pub(super) const HEAD_COLUMNS: usize = 5;
+pub(crate) const HEAD_COLUMNS: usize = 5;
 
 /// A list of heads. It takes about 4 bytes for each head if the changes were made in order, and about 12 otherwise.
 pub(super) type Heads = Table<HEAD_COLUMNS>;
@@ -59,7 +59,7 @@ impl Head {
     /// The head as a row of [`Heads`]. The row has the key's age in place of its create revision, because the age is 0 for
     /// every key that was put only once, and a column of zeroes takes no space.
     #[inline]
-    pub(super) fn to_row(self) -> [u64; HEAD_COLUMNS] {
+    pub fn to_row(self) -> [u64; HEAD_COLUMNS] {
         let age = if self.is_tombstone() { 0 } else { self.main - self.create };
         [
             self.main.cast_unsigned(),
@@ -71,7 +71,7 @@ impl Head {
     }
 
     #[inline]
-    pub(super) fn from_row([main, age, version, value_bytes, change]: [u64; HEAD_COLUMNS]) -> Head {
+    pub fn from_row([main, age, version, value_bytes, change]: [u64; HEAD_COLUMNS]) -> Head {
         Head {
             main: main.cast_signed(),
             create: if version == 0 { 0 } else { (main - age).cast_signed() },

@@ -50,7 +50,7 @@ impl History {
         }
     }
 
-    /// The entry of a change. None if that part of the table was cut off.
+    /// The entry of a change. None if that part of the table was cut off; a put that replaced nothing may have none either.
     pub fn link(&self, change: u64) -> Option<Link> {
         let (chunk, index) = locate(change);
         if chunk == self.open_chunk() {
@@ -112,6 +112,11 @@ impl History {
         }
     }
 
+    /// Adds entries that replace nothing for the changes below `change` that have none yet.
+    pub fn extend_to(&mut self, change: u64) {
+        self.open_at(change);
+    }
+
     /// Removes the packed chunks that end at or before `change`.
     pub fn cut_off_before(&mut self, change: u64) {
         while self.first_chunk < locate(change).0.min(self.open_chunk()) {
@@ -143,8 +148,8 @@ impl History {
         let (chunk, index) = locate(change);
         while self.open_chunk() < chunk {
             let shared = (self.shared_count == CHUNK_CHANGES).then(|| self.take_shared());
-            let full = self.open.take().unwrap_or_else(|| Arc::new(OpenChunk::new()));
-            Arc::make_mut(&mut self.packed).push_back(Arc::new(full.pack(shared)));
+            let packed = self.open.take().map_or_else(PackedChunk::empty, |full| full.pack(shared));
+            Arc::make_mut(&mut self.packed).push_back(Arc::new(packed));
             self.take_shared();
         }
         // A transaction that filled chunks was rolled back.

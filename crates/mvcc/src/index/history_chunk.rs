@@ -103,6 +103,12 @@ impl OpenChunk {
 }
 
 impl PackedChunk {
+    /// A chunk of puts that replace nothing.
+    pub fn empty() -> PackedChunk {
+        let replaced = ReplacedHeads::Own(Heads::of_zeroes(CHUNK_CHANGES));
+        PackedChunk { links: Table::of_zeroes(CHUNK_CHANGES), replaced }
+    }
+
     pub fn get(&self, index: usize) -> Link {
         let head = match &self.replaced {
             ReplacedHeads::Own(heads) => heads.get(index),

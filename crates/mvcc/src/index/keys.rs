@@ -19,7 +19,7 @@ const SPARE_KEYS: usize = 4;
 
 /// A sorted list of keys.
 #[derive(Debug, Default)]
-pub(super) struct Keys {
+pub(crate) struct Keys {
     /// The prefix, and then the rest of each key.
     bytes: Vec<u8>,
     prefix_bytes: usize,
@@ -35,6 +35,10 @@ pub(crate) struct Key<'a> {
 }
 
 impl<'a> Key<'a> {
+    pub fn new(prefix: &'a [u8], rest: &'a [u8]) -> Key<'a> {
+        Key { prefix, rest }
+    }
+
     /// The length in bytes.
     pub fn len(self) -> usize {
         self.prefix.len() + self.rest.len()
@@ -47,13 +51,17 @@ impl<'a> Key<'a> {
     /// Returns the key in one piece, in a buffer that the caller can use for one key after the other.
     pub fn join_in(self, buffer: &mut Vec<u8>) -> &[u8] {
         buffer.clear();
-        buffer.extend_from_slice(self.prefix);
-        buffer.extend_from_slice(self.rest);
+        self.append_to(buffer);
         buffer
     }
 
+    pub(super) fn append_to(self, into: &mut Vec<u8>) {
+        into.extend_from_slice(self.prefix);
+        into.extend_from_slice(self.rest);
+    }
+
     /// The number of leading bytes that two keys have in common.
-    pub(super) fn common_bytes(self, other: Key<'_>) -> usize {
+    pub fn common_bytes(self, other: Key<'_>) -> usize {
         self.bytes().zip(other.bytes()).take_while(|(one, other)| one == other).count()
     }
 
@@ -92,7 +100,7 @@ impl Keys {
         let Some((first, last)) = keys.clone().next().zip(keys.clone().next_back()) else {
             return Keys::default();
         };
-        let prefix_bytes = first.common_bytes(last).min(PREFIX_BYTES_MAX);
+        let prefix_bytes = Keys::prefix_bytes_of(first, last);
         let rest_bytes: usize = keys.clone().map(|key| key.len() - prefix_bytes).sum();
         let mut bytes = Vec::with_capacity(prefix_bytes + rest_bytes);
         bytes.extend(first.bytes().take(prefix_bytes));
@@ -102,6 +110,11 @@ impl Keys {
             ends.push(u32::try_from(bytes.len()).expect("a node is shorter than 4 GiB"));
         }
         Keys { bytes, prefix_bytes, ends }
+    }
+
+    /// The length of the prefix that a list with this first and this last key stores once.
+    pub fn prefix_bytes_of(first: Key<'_>, last: Key<'_>) -> usize {
+        first.common_bytes(last).min(PREFIX_BYTES_MAX)
     }
 
     /// The number of keys.
@@ -150,6 +163,12 @@ impl Keys {
     /// The number of keys that sort below `key`.
     pub fn count_below(&self, key: &[u8]) -> usize {
         self.search(key).unwrap_or_else(|place| place)
+    }
+
+    /// The number of keys that sort below `key`, or are equal to it.
+    #[inline]
+    pub fn count_up_to(&self, key: &[u8]) -> usize {
+        self.search(key).map_or_else(|place| place, |place| place + 1)
     }
 
     /// The positions of the keys that are in a range, which must not be [empty](KeyRange::is_empty).
@@ -209,10 +228,19 @@ impl Keys {
     }
 }
 
-/// Compares two byte strings. After the common prefix the first byte often decides, which saves a call of `memcmp`.
+/// Compares two byte strings a word at a time. They are short, so this is faster than a call of `memcmp`.
 #[inline]
-fn compare(one: &[u8], other: &[u8]) -> Ordering {
-    one.first().cmp(&other.first()).then_with(|| one.cmp(other))
+fn compare(mut one: &[u8], mut other: &[u8]) -> Ordering {
+    while let Some(((word, rest), (other_word, other_rest))) =
+        one.split_first_chunk().zip(other.split_first_chunk())
+    {
+        if word != other_word {
+            return u64::from_be_bytes(*word).cmp(&u64::from_be_bytes(*other_word));
+        }
+        one = rest;
+        other = other_rest;
+    }
+    one.iter().cmp(other)
 }
 
 fn copy_with_spare<T: Copy>(from: &[T], spare_count: usize) -> Vec<T> {

@@ -4,13 +4,13 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::head::{Head, Heads};
-use super::keys::Keys;
+use super::keys::{Key, Keys};
 use super::summary::Summary;
 
 /// The most keys in a leaf. Copying a leaf costs its size, while smaller leaves would need more nodes.
 pub(super) const LEAF_KEYS_MAX: usize = 64;
 const LEAF_KEYS_MIN: usize = LEAF_KEYS_MAX / 4;
-const LEAF_KEY_BYTES_MAX: usize = 4 << 10;
+pub(super) const LEAF_KEY_BYTES_MAX: usize = 4 << 10;
 
 const _: () = assert!(LEAF_KEYS_MAX <= u64::BITS as usize, "`Places` has a bit for each key");
 
@@ -81,11 +81,9 @@ impl Leaf {
         if self.keys.count_below(key) == self.len() { self.len() - 1 } else { self.len() / 2 }
     }
 
-    /// Splits off the keys from a position on, and returns them with the shortest separator between the two parts.
+    /// Splits off the keys from a position on, and returns them with the separator between the two parts.
     pub fn split_off(&mut self, place: usize) -> (Leaf, Vec<u8>) {
-        let first_upper = self.keys.get(place);
-        let mut separator = first_upper.to_vec();
-        separator.truncate(self.keys.get(place - 1).common_bytes(first_upper) + 1);
+        let separator = separator(self.keys.get(place - 1), self.keys.get(place));
         let rows = self.heads.rows();
         let part = |places: Range<usize>| Leaf {
             keys: Arc::new(Keys::of(self.keys.slice(places.clone()))),
@@ -101,6 +99,13 @@ impl Leaf {
         self.keys = Arc::new(Keys::of(self.keys.iter().chain(next.keys.iter())));
         self.heads = Heads::of(&[self.heads.rows(), next.heads.rows()].concat());
     }
+}
+
+/// The shortest string `s` with `low < s <= high`, given `low < high`.
+pub(super) fn separator(low: Key<'_>, high: Key<'_>) -> Vec<u8> {
+    let mut separator = high.to_vec();
+    separator.truncate(low.common_bytes(high) + 1);
+    separator
 }
 
 impl FromIterator<usize> for Places {

@@ -29,6 +29,7 @@ mod leaf;
 mod node;
 mod summary;
 
+mod builder;
 mod deletion;
 mod tree;
 mod walk;
@@ -37,10 +38,11 @@ mod history;
 mod history_bytes;
 mod history_chunk;
 
+pub(crate) use builder::TreeBuilder;
 pub(crate) use deletion::{DeletedKeys, Deletion};
 pub(crate) use head::Head;
 pub(crate) use history::History;
-pub(crate) use keys::Key;
+pub(crate) use keys::{Key, Keys};
 pub(crate) use summary::Summary;
 pub(crate) use tree::Tree;
 pub(crate) use walk::{Direction, Step};

@@ -9,7 +9,7 @@ use super::leaf::Leaf;
 use super::summary::Summary;
 
 /// A branch has few children, because copying it updates the reference count of each.
-const BRANCH_CHILDREN_MAX: usize = 24;
+pub(super) const BRANCH_CHILDREN_MAX: usize = 24;
 const BRANCH_CHILDREN_MIN: usize = BRANCH_CHILDREN_MAX / 4;
 
 /// A node with the summary of all keys below it. A clone shares the node until it is changed.
@@ -42,7 +42,12 @@ pub(super) struct Branch {
 
 impl Subtree {
     pub(super) fn new(node: Node) -> Subtree {
-        Subtree { summary: node.summary(), shared: Arc::new(SharedNode::new(node)) }
+        let summary = node.summary();
+        Subtree::with_summary(node, summary)
+    }
+
+    pub(super) fn with_summary(node: Node, summary: Summary) -> Subtree {
+        Subtree { summary, shared: Arc::new(SharedNode::new(node)) }
     }
 
     #[inline]
@@ -103,18 +108,15 @@ impl Node {
 }
 
 impl Branch {
-    /// Creates the branch for a new root.
-    pub fn above(child: Subtree) -> Branch {
-        Branch { separators: Arc::default(), children: vec![child] }
+    pub fn new(separators: Keys, children: Vec<Subtree>) -> Branch {
+        assert_eq!(separators.len() + 1, children.len(), "a separator is between two children");
+        Branch { separators: Arc::new(separators), children }
     }
 
     /// The position of the child that a key belongs to.
     #[inline]
     pub fn place_of(&self, key: &[u8]) -> usize {
-        match self.separators.search(key) {
-            Ok(place) => place + 1,
-            Err(place) => place,
-        }
+        self.separators.count_up_to(key)
     }
 
     /// Splits a full child in two. `key` is the key about to be inserted.

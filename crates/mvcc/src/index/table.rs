@@ -43,6 +43,11 @@ impl<const N: usize> Table<N> {
         Table::with_spare(rows, 0)
     }
 
+    /// Creates a table of this many rows of zeroes.
+    pub fn of_zeroes(row_count: usize) -> Table<N> {
+        Table { row_count: u16::try_from(row_count).expect("tables are small"), ..Table::default() }
+    }
+
     fn with_spare(rows: &[[u64; N]], spare_count: usize) -> Table<N> {
         let mut bases = rows.first().copied().unwrap_or([0; N]);
         let mut highest = bases;
@@ -75,7 +80,7 @@ impl<const N: usize> Table<N> {
     }
 
     /// The row at a position.
-    #[inline]
+    #[inline(always)]
     pub fn get(&self, place: usize) -> [u64; N] {
         debug_assert!(place < self.len(), "row {place} of {}", self.len());
         let mut offset = self.offset_of(place);

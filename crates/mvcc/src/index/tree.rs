@@ -41,6 +41,10 @@ impl Default for Tree {
 }
 
 impl Tree {
+    pub(super) fn with_root(root: Subtree) -> Tree {
+        Tree { root }
+    }
+
     /// The number of live keys.
     pub fn live_count(&self) -> u64 {
         self.root.summary.live_count
@@ -224,7 +228,7 @@ impl Tree {
     fn split_path(&mut self, key: &[u8]) {
         if self.root.node().is_full() {
             let old_root = std::mem::take(self).root;
-            self.root = Subtree::new(Node::Branch(Branch::above(old_root)));
+            self.root = Subtree::new(Node::Branch(Branch::new(Keys::default(), vec![old_root])));
         }
         let mut subtree = &mut self.root;
         while let (Node::Branch(branch), _) = subtree.edit() {
@@ -266,6 +270,7 @@ mod tests {
     use kvorum_random::Random;
     use kvorum_types::RangeEnd;
 
+    use super::super::TreeBuilder;
     use super::super::leaf::LEAF_KEYS_MAX;
     use super::*;
 
@@ -388,6 +393,11 @@ mod tests {
                 model.remove(&key);
             }
             if step % 1500 == 0 {
+                if step % 6000 == 3000 {
+                    let mut builder = TreeBuilder::default();
+                    model.iter().for_each(|(key, head)| builder.push(key.as_slice().into(), *head));
+                    tree = builder.finish();
+                }
                 check(&tree, &model, &mut random);
                 pinned.push((tree.clone(), model.clone()));
             }

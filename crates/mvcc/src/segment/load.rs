@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::compression::{Decompressors, Dictionary};
 use super::file::SegmentFile;
 use super::frame::{self, Address, HEADER_BYTES};
-use super::key_table::KeyTable;
+use super::key_table::{KeyEntry, KeyTable};
 use super::read::record_in;
 use super::slot::Slot;
 use super::slots::Slots;
@@ -20,18 +20,24 @@ use crate::record::Record;
 const SCAN_BYTES: usize = 4 << 10;
 
 impl Segment {
-    /// Opens a segment, and returns its key table too. It shares `known`, the dictionary of another segment, if it has
+    /// Opens a segment, and returns its key table too, whose entries it visits on the way. It shares `known`, the dictionary of another segment, if it has
     /// the same one.
     pub fn load(
         file: Arc<SegmentFile>,
         seal: &Seal,
         known: Option<&Arc<Dictionary>>,
+        mut visit: impl FnMut(&KeyEntry<'_>) -> Result<(), FileError>,
     ) -> Result<(Segment, KeyTable), FileError> {
         let damaged = |what| FileError::corrupt(format!("segment {}: {what}", seal.serial));
         let table = KeyTable::read_or_rebuild(&file, seal);
         let table = table.ok_or_else(|| damaged("the key table and a record are damaged"))?;
         let mut slots = Slots::default();
-        slots.extend(table.entries().map(|entry| entry.slot));
+        let mut visited = Ok(());
+        slots.extend(table.entries().map_while(|entry| {
+            visited = visit(&entry);
+            visited.is_ok().then_some(entry.slot)
+        }));
+        visited?;
         let last = slots.last();
         if (last.ordinal, last.end()) != (seal.record_count, seal.table_offset) {
             return Err(damaged("the key table is malformed"));
