@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use kvorum_lease::LeaseView;
-use kvorum_mvcc::{Sizes, StoreReader};
+use kvorum_mvcc::{Fork, Forker, Sizes, StoreReader};
 use kvorum_types::{MemberId, Position};
 use parking_lot::RwLock;
 
@@ -34,6 +34,9 @@ pub struct MachineReader {
 #[derive(Default)]
 struct Published {
     applied: Option<Position>,
+    /// The revision of the store at that position, and the id of its history.
+    revision: i64,
+    history: u64,
     members: Arc<Vec<Member>>,
     removed: Arc<BTreeSet<MemberId>>,
     removed_by_force: Arc<BTreeSet<MemberId>>,
@@ -58,6 +61,8 @@ impl MachineReader {
     pub(crate) fn publish(&self, state: &State, leases: LeaseView, counts: Counts) {
         let published = Published {
             applied: state.applied,
+            revision: self.store.revision(),
+            history: state.history,
             members: state.members.current.clone(),
             removed: state.members.removed.clone(),
             removed_by_force: state.removed_by_force.clone(),
@@ -108,7 +113,7 @@ impl MachineReader {
 
     /// A reader of the applied index that does not keep the store alive.
     pub fn applied_reader(&self) -> AppliedReader {
-        AppliedReader { published: self.published.clone() }
+        AppliedReader { published: self.published.clone(), forker: self.store.forker() }
     }
 
     /// The leases and their attached keys.
@@ -164,14 +169,34 @@ impl MachineReader {
 }
 
 /// Reads the machine's applied index without keeping its store alive.
+#[derive(Clone)]
 pub struct AppliedReader {
     published: Arc<RwLock<Published>>,
+    forker: Forker,
+}
+
+/// The applied state with its index, for a snapshot that continues it.
+#[derive(Clone, Debug)]
+pub(crate) struct AppliedFork {
+    pub(crate) store: Fork,
+    pub(crate) leases: LeaseView,
+    pub(crate) history: u64,
 }
 
 impl AppliedReader {
     /// The index of the last entry whose effects are visible.
     pub fn index(&self) -> Option<u64> {
         self.published.read().applied.map(|position| position.index)
+    }
+
+    /// Forks the applied state. None if the store cannot be [forked](Forker::fork) now, or if a write was applied meanwhile.
+    pub(crate) fn fork(&self) -> Option<AppliedFork> {
+        let store = self.forker.fork()?;
+        let published = self.published.read();
+        // Keys change their leases only with a new revision.
+        let is_consistent = published.revision == store.sealed().revisions().revision;
+        let Published { leases, history, .. } = &*published;
+        is_consistent.then(|| AppliedFork { store, leases: leases.clone(), history: *history })
     }
 }
 

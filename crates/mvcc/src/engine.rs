@@ -42,7 +42,6 @@ impl fmt::Debug for Engine {
 
 impl Engine {
     pub fn new(config: Config, state: State, writer: Writer) -> Engine {
-        let swept_revision = AtomicI64::new(state.compact_revision);
         Engine {
             config,
             state: ArcSwap::from_pointee(state),
@@ -51,7 +50,7 @@ impl Engine {
             seal_request: Mutex::new(None),
             compactions: Mutex::default(),
             reclaimed_revision: AtomicI64::new(-1),
-            swept_revision,
+            swept_revision: AtomicI64::new(-1),
             lacks_space: AtomicBool::new(false),
             is_discarded: AtomicBool::new(false),
             is_halted: AtomicBool::new(false),

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use crate::segment::{Segment, Size, Slot};
 
 /// The superfluous changes of all segments.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Garbage {
     by_serial: HashMap<u64, DeadChanges>,
     /// Dead tombstones below this change can be dropped, because no older version of their keys is stored any more.
@@ -15,7 +15,7 @@ pub(crate) struct Garbage {
 }
 
 /// The superfluous changes of one segment.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct DeadChanges {
     /// One bit for each ordinal.
     bits: Vec<u64>,

@@ -76,6 +76,7 @@ mod hub;
 mod store;
 mod store_reader;
 
+mod fork;
 mod loader;
 mod open;
 mod restore;
@@ -99,6 +100,7 @@ pub use damage::{DamageCounts, DamageStatus, MissingRecord};
 pub use error::{FileError, ReadError, RestoreError, StoreError};
 pub use follow::Follower;
 pub use followers::Wake;
+pub use fork::{Fork, Forker};
 pub use hash::HashResult;
 pub use hub::CompactionObserver;
 pub use maintainer::{

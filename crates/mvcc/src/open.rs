@@ -8,7 +8,7 @@ use crate::error::FileError;
 use crate::hub::Hub;
 use crate::index::History;
 use crate::loader::Loader;
-use crate::maintainer::{Core, Maintainer};
+use crate::maintainer::{Core, Maintainer, Sweep};
 use crate::sealed::Sealed;
 use crate::segment::{Listing, Revisions, SegmentDirectory, SegmentSet};
 use crate::source::Source;
@@ -29,15 +29,21 @@ pub fn open_with_progress(
     listing: &Listing,
     on_indexed: impl FnMut(u64),
 ) -> Result<Opened, FileError> {
-    Ok(start(directory, listing, Loader::load(directory, listing, on_indexed)?))
+    Ok(start(directory, listing, Loader::load(directory, listing, on_indexed)?, None))
 }
 
 /// Creates an empty store, at revision 1.
 pub fn create(directory: &SegmentDirectory) -> Opened {
-    start(directory, &Listing::default(), Loader::default())
+    start(directory, &Listing::default(), Loader::default(), None)
 }
 
-fn start(directory: &SegmentDirectory, listing: &Listing, loader: Loader) -> Opened {
+/// Assembles a store. `sweep` is None if the loader has marked all superfluous changes.
+pub(crate) fn start(
+    directory: &SegmentDirectory,
+    listing: &Listing,
+    loader: Loader,
+    sweep: Option<Sweep>,
+) -> Opened {
     let Loader { tree, history, segments, garbage, leased, .. } = loader;
     let next = listing.next_change;
     let Revisions { revision, compact_revision, deletions_after } = listing.revisions;
@@ -60,7 +66,7 @@ fn start(directory: &SegmentDirectory, listing: &Listing, loader: Loader) -> Ope
     let hub = Arc::new(Hub::new(engine.clone()));
     Opened {
         store: Store::new(hub.clone(), engine.clone()),
-        maintainer: Maintainer::new(hub.requests.clone(), Core::new(engine, garbage)),
+        maintainer: Maintainer::new(hub.requests.clone(), Core::new(engine, garbage, sweep)),
         sealed,
         leased,
     }

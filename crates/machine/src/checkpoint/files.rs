@@ -227,7 +227,9 @@ impl Checkpoints {
         let listing = Manifest::read(&*self.shared.disk, &info.path)?.listing;
         let loaded =
             Manifest::read_state(&*self.shared.disk, &info.path).and_then(|(state, leases)| {
-                Loaded::open((self.segments(), &listing), state, leases, &info.path, |_| {})
+                let store = kvorum_mvcc::open(self.segments(), &listing);
+                let store = store.map_err(CheckpointError::store(&info.path))?;
+                Loaded::new(store, state, leases, &info.path)
             });
         if let Some(known) = self.shared.kept.lock().get_mut(info) {
             known.sealed = loaded.as_ref().ok().map(|loaded| loaded.store.sealed.clone());

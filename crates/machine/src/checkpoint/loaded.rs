@@ -22,16 +22,13 @@ impl Loaded {
         Loaded { store: mvcc::create(segments), state: State::default(), leases: Table::new() }
     }
 
-    /// Opens the store of a listing, which is in the file at `path`, and attaches its keys.
-    pub(crate) fn open(
-        (segments, listing): (&mvcc::SegmentDirectory, &mvcc::Listing),
+    /// Attaches the keys of a store, which is named in the file at `path`, to their leases.
+    pub(crate) fn new(
+        mut store: mvcc::Opened,
         state: State,
         mut leases: Table,
         path: &Path,
-        on_indexed: impl FnMut(u64),
     ) -> Result<Loaded, CheckpointError> {
-        let mut store = mvcc::open_with_progress(segments, listing, on_indexed)
-            .map_err(CheckpointError::store(path))?;
         let attached = std::mem::take(&mut store.leased).into_iter();
         let unknown = |lease| CheckpointError::UnknownLease { path: path.to_owned(), lease };
         leases.attach_all(attached.map(|(key, id)| (key, LeaseId(id)))).map_err(unknown)?;

@@ -1,15 +1,16 @@
 //! The receiving side of a snapshot transfer: writes segments while the bytes arrive, and a manifest at the end.
 //!
 //! The member's own state stays as it is. A snapshot that continues it shares its segments, so catching up takes disk
-//! space only for what the member has missed.
+//! space only for what the member has missed. It also shares the index, through a [fork](kvorum_mvcc::Fork), so the same holds
+//! for memory and time.
 
 use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use kvorum_mvcc::{Restore, Revisions, Sealed};
-use kvorum_types::Position;
+use kvorum_mvcc::{FileError, Listing, Opened, Restore, Revisions, Sealed, SegmentDirectory};
+use kvorum_types::{LeaseId, Position};
 
 use super::encoding::Contents;
 use super::files::{Checkpoints, Shared};
@@ -19,16 +20,19 @@ use super::manifest::{CheckpointInfo, Manifest, ManifestName};
 use super::metadata::BackupMetadata;
 use super::parser::{Parser, Part};
 use super::writer::ManifestWriter;
+use crate::reader::AppliedFork;
 use crate::state::State;
 
 /// The name of a snapshot in errors.
 const SNAPSHOT: &str = "snapshot";
 
-/// A checkpoint of this member that a snapshot may continue.
+/// A state of this member that a snapshot may continue.
 #[derive(Clone, Debug)]
 pub struct SnapshotBase {
     sealed: Sealed,
     history: u64,
+    /// None for a checkpoint, whose index has to be built again.
+    fork: Option<AppliedFork>,
 }
 
 impl SnapshotBase {
@@ -39,15 +43,21 @@ impl SnapshotBase {
 }
 
 impl Checkpoints {
-    /// The newest own checkpoint. None if there is none, or if it is known to be damaged.
+    /// The applied state, or else the newest own checkpoint: a full disk cannot seal the applied state. None if the member has no
+    /// checkpoint, or if that state is known to be damaged.
     pub fn snapshot_base(&self) -> Option<SnapshotBase> {
         let kept = self.shared.kept.lock();
         let newest = kept.own().last()?;
         let sealed = newest.sealed.clone()?;
         let path = newest.info.path.clone();
+        let applied = kept.applied.clone()?;
         drop(kept);
-        let history = Manifest::read(&*self.shared.disk, &path).ok()?.state.history;
-        (!sealed.is_damaged()).then_some(SnapshotBase { sealed, history })
+        let fork = applied.fork();
+        let (sealed, history) = match &fork {
+            Some(fork) => (fork.store.sealed().clone(), fork.history),
+            None => (sealed, Manifest::read(&*self.shared.disk, &path).ok()?.state.history),
+        };
+        (!sealed.is_damaged()).then_some(SnapshotBase { sealed, history, fork })
     }
 
     /// Starts to receive a snapshot from another member: a whole one, or one that continues `base`.
@@ -149,7 +159,7 @@ impl CheckpointReceiver {
     /// The first call, with 0, comes when the segments are durable.
     pub fn finish_with(
         mut self,
-        mut on_indexed: impl FnMut(u64, u64),
+        on_indexed: impl FnMut(u64, u64),
     ) -> Result<Checkpoint, CheckpointError> {
         let begun = self.begun.take().filter(|_| self.parser.next_bytes().is_none());
         let (position, revisions, mut state) = begun.ok_or_else(|| self.parser.truncated())?;
@@ -159,12 +169,12 @@ impl CheckpointReceiver {
         let path = self.parser.path();
         let finished = self.restore.finish(revisions);
         let (listing, _files) = finished.map_err(CheckpointError::restore(path))?;
-        let record_count = listing.record_count();
-        on_indexed(0, record_count);
-        let on_indexed = |indexed_count| on_indexed(indexed_count, record_count);
+        let fork = self.base.and_then(|base| base.fork);
+        let store = open_store(&shared.segments, &listing, fork, on_indexed);
         let encoded = state.encode();
         let auth = state.auth.clone();
-        let loaded = Loaded::open((&shared.segments, &listing), state, leases, path, on_indexed)?;
+        let loaded =
+            Loaded::new(store.map_err(CheckpointError::store(path))?, state, leases, path)?;
         let contents = Contents { position, state: encoded, leases: loaded.leases.view(), auth };
         let life = Arc::default();
         let writer =
@@ -173,6 +183,26 @@ impl CheckpointReceiver {
         let installing = Installing { shared, index: position.index, _life: life };
         Ok(Checkpoint { info, loaded: Box::new(loaded), installing })
     }
+}
+
+/// Builds the index of a received state. An increment is applied to the index of its base, unless it has more records than that
+/// base: sorting all records is faster then.
+fn open_store(
+    segments: &SegmentDirectory,
+    listing: &Listing,
+    fork: Option<AppliedFork>,
+    mut on_indexed: impl FnMut(u64, u64),
+) -> Result<Opened, FileError> {
+    let base_count = |fork: &AppliedFork| fork.store.sealed().listing().record_count();
+    let fork = fork.filter(|fork| 2 * base_count(fork) >= listing.record_count());
+    let record_count = listing.record_count() - fork.as_ref().map_or(0, base_count);
+    on_indexed(0, record_count);
+    let on_indexed = |indexed_count| on_indexed(indexed_count, record_count);
+    let Some(AppliedFork { store, leases, .. }) = fork else {
+        return kvorum_mvcc::open_with_progress(segments, listing, on_indexed);
+    };
+    let keys_of = |id: LeaseId| leases.keys(id).map(move |key| (Bytes::copy_from_slice(key), id.0));
+    store.open(listing, leases.iter().flat_map(|(id, _)| keys_of(id)).collect(), on_indexed)
 }
 
 /// A checkpoint that was received, found intact and loaded. It is not deleted while this value lives, since it may still

@@ -220,6 +220,11 @@ fn random_followers_catch_up_by_increments_or_whole_snapshots() {
                 follower.maintain();
             }
             follower.checkpoint().unwrap();
+            if random.coin() {
+                write_randomly(&mut leader, &mut random);
+                follower.log.clone_from(&leader.log);
+                follower.replay();
+            }
             write_randomly(&mut leader, &mut random);
             let info = leader.checkpoint().unwrap();
             let (from, to) = (&leader.checkpoints, &follower.checkpoints);
@@ -509,4 +514,30 @@ fn a_receiver_reports_each_record_that_it_indexes() {
         .finish_with(|indexed_count, all_count| reports.push((indexed_count, all_count)))
         .unwrap();
     assert_eq!(reports, [0, 1, 2, 3, 4, 5].map(|indexed_count| (indexed_count, 5)));
+}
+
+#[test]
+fn an_increment_to_ten_times_the_keys_indexes_only_its_own_records() {
+    for key_count in [100, 1000] {
+        let mut leader = populated(key_count);
+        let mut follower = follower_of(&leader, leader.log.len());
+        // The follower has applied more than its checkpoint has.
+        leader.put("applied", "1").unwrap();
+        follower.log.clone_from(&leader.log);
+        follower.replay();
+        leader.put("missed", "1").unwrap();
+        leader.delete("key5", "").unwrap();
+        let info = leader.checkpoint().unwrap();
+
+        let base = follower.checkpoints.snapshot_base().unwrap();
+        let mut reader = leader.checkpoints.read(&info, Some(base.revision())).unwrap();
+        let mut receiver = follower.checkpoints.receive(Some(base));
+        receiver.write(&reader.read_at(0, usize::MAX).unwrap()).unwrap();
+        let mut reports = Vec::new();
+        let received = receiver.finish_with(|count, all_count| reports.push((count, all_count)));
+        assert_eq!(reports, [(0, 2), (1, 2), (2, 2)]);
+        follower.machine.install(received.unwrap()).unwrap();
+        assert_eq!(state(&follower.machine), state(&leader.machine));
+        assert_eq!(state(&follower.reopen().unwrap().machine), state(&leader.machine));
+    }
 }

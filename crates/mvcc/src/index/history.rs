@@ -50,6 +50,11 @@ impl History {
         }
     }
 
+    /// A copy for another writer. A clone would share the open chunk with this one's writer.
+    pub fn fork(&self) -> History {
+        History { open: self.open.as_deref().map(OpenChunk::copy).map(Arc::new), ..self.clone() }
+    }
+
     /// The entry of a change. None if that part of the table was cut off; a put that replaced nothing may have none either.
     pub fn link(&self, change: u64) -> Option<Link> {
         let (chunk, index) = locate(change);

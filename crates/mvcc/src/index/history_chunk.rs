@@ -77,6 +77,15 @@ impl OpenChunk {
         OpenChunk { entries: (0..CHUNK_CHANGES).map(|_| Default::default()).collect() }
     }
 
+    pub fn copy(&self) -> OpenChunk {
+        let copy = OpenChunk::new();
+        for ((head, link), (head_copy, link_copy)) in self.entries.iter().zip(&copy.entries) {
+            store(head_copy, load(head));
+            store(link_copy, load(link));
+        }
+        copy
+    }
+
     pub fn get(&self, index: usize) -> Link {
         let (head, link) = &self.entries[index];
         Link::from_rows(load(head), load(link))

@@ -26,6 +26,7 @@ use crate::garbage::Garbage;
 use crate::index::{Head, History, Tree, TreeBuilder};
 use crate::record::Fields;
 use crate::segment::{KeyEntry, Listing, Revisions, Seal, Segment, SegmentDirectory, Slot};
+use crate::state::State;
 
 /// The number of missing changes tolerated in the history, in addition to as many as it contains. It is more than any
 /// single revision makes superfluous itself.
@@ -70,7 +71,17 @@ impl Loader {
             if !serials.insert(seal.serial) {
                 return Err(FileError::corrupt(format!("segment {} is listed twice", seal.serial)));
             }
-            loader.add_segment(directory, seal, &mut sorter, count_half)?;
+            loader.open_segment(directory, seal, |loader, key, head| {
+                loader.add_change(head)?;
+                count_half();
+                // The version before a compacted one is usually gone.
+                let is_update = head.version > 1 && head.main > revisions.compact_revision;
+                sorter.push(key, head, is_update || head.is_tombstone(), |old, new| {
+                    count_half();
+                    loader.add_replacement(old, new);
+                });
+                Ok(())
+            })?;
         }
         loader.check_gaps(next_change)?;
         let mut tree = TreeBuilder::default();
@@ -90,37 +101,70 @@ impl Loader {
         Ok(loader)
     }
 
-    /// Opens a segment, and gives its changes to the sorter.
-    fn add_segment(
+    /// Starts with the index and the segments of a state that has no tail, for a listing that continues that state.
+    pub fn after(
+        state: &State,
+        garbage: Garbage,
+        leased: HashMap<Bytes, i64>,
+        listing: &Listing,
+    ) -> Loader {
+        let segments: Vec<_> = state.content.segments.iter().cloned().collect();
+        Loader {
+            tree: state.tree.clone(),
+            history: Some(state.history.fork()),
+            last: segments.last().map(|last| *last.slots.last()),
+            segments,
+            garbage,
+            leased,
+            revisions: listing.revisions,
+            next_change: listing.next_change,
+            ..Loader::default()
+        }
+    }
+
+    /// Applies the changes of further segments to the index, as a writer would. They are left for a sweep to mark.
+    pub fn apply(
+        &mut self,
+        directory: &SegmentDirectory,
+        seals: &[Seal],
+        mut on_indexed: impl FnMut(u64),
+    ) -> Result<(), FileError> {
+        let mut history = self.history.take().expect("the loader continues a state");
+        let mut indexed_count = 0;
+        for seal in seals {
+            self.open_segment(directory, seal, |loader, key, head| {
+                let (replaced, _) = loader.tree.update(key, |_| head);
+                history.record(head.change(), head.is_tombstone(), replaced);
+                indexed_count += 1;
+                on_indexed(indexed_count);
+                Ok(())
+            })?;
+        }
+        self.history = Some(history);
+        Ok(())
+    }
+
+    /// Opens a segment, checks its changes, notes their leases, and visits them.
+    fn open_segment(
         &mut self,
         directory: &SegmentDirectory,
         seal: &Seal,
-        sorter: &mut Sorter,
-        count_half: impl Fn(),
+        mut visit: impl FnMut(&mut Loader, &[u8], Head) -> Result<(), FileError>,
     ) -> Result<(), FileError> {
         let missing = || FileError::corrupt(format!("segment {} is missing", seal.serial));
         let file = directory.file(seal.serial)?.ok_or_else(missing)?;
         let known = self.segments.iter().rev().find_map(|segment| segment.dictionary().cloned());
         let (segment, _) = Segment::load(file, seal, known.as_ref(), |entry| {
-            let head = self.add_change(entry)?;
-            count_half();
-            // The version before a compacted one is usually gone.
-            let is_update = head.version > 1 && head.main > self.revisions.compact_revision;
-            sorter.push(entry.fields.key, head, is_update || head.is_tombstone(), |old, new| {
-                count_half();
-                self.add_replacement(old, new);
-            });
-            Ok(())
+            self.check(&entry.slot)?;
+            self.note_lease(&entry.fields);
+            visit(self, entry.fields.key, head_of(entry))
         })?;
         self.segments.push(Arc::new(segment));
         Ok(())
     }
 
-    /// Checks a change, and notes what follows from that change alone.
-    fn add_change(&mut self, entry: &KeyEntry<'_>) -> Result<Head, FileError> {
-        self.check(&entry.slot)?;
-        self.note_lease(&entry.fields);
-        let head = head_of(entry);
+    /// Notes what follows from a change alone.
+    fn add_change(&mut self, head: Head) -> Result<(), FileError> {
         if head.main >= self.revisions.compact_revision {
             self.history_start.get_or_insert(head.change());
             self.check_gaps(head.change())?;
@@ -132,7 +176,7 @@ impl Loader {
         } else if head.is_tombstone() {
             self.dead_changes.push(head.change());
         }
-        Ok(head)
+        Ok(())
     }
 
     /// Notes that `new` is the next change of the same key after `old`.

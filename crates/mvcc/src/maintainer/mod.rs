@@ -31,7 +31,10 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use std::{fmt, io};
 
+use parking_lot::Mutex;
+
 use crate::change::disk_bytes_max;
+use crate::content::Content;
 use crate::engine::Engine;
 use crate::error::{FileError, StoreError};
 use crate::garbage::Garbage;
@@ -40,8 +43,7 @@ use crate::maintainer::passes::Passes;
 use crate::maintainer::plan::Planner;
 use crate::maintainer::requests::Notifier;
 use crate::maintainer::rewrite::Rewrite;
-use crate::maintainer::sweep::Sweep;
-use crate::sealed::SealRequest;
+use crate::sealed::{SealRequest, Sealed};
 use crate::segment::{Compressor, SegmentDirectory, SegmentSet, SegmentWriter};
 use crate::state::State;
 
@@ -49,12 +51,20 @@ pub(crate) use crate::maintainer::requests::Requests;
 pub use crate::maintainer::requests::{
     Defragmentation, DefragmentationStatus, UnpausedMaintenance,
 };
+pub(crate) use crate::maintainer::sweep::Sweep;
 
 /// The longest pause after a step. A step can appear very long if the host was suspended during it.
 const REST_MAX: Duration = Duration::from_secs(1);
 
 /// Does the background work of a store. See [`Maintainer::step`].
+#[derive(Debug)]
 pub struct Maintainer {
+    /// Locked for each step. Only a [fork](crate::Fork) takes the lock too.
+    worker: Arc<Mutex<Worker>>,
+}
+
+/// The state of a maintainer.
+pub(crate) struct Worker {
     requests: Arc<Requests>,
     notifier: Notifier,
     core: Core,
@@ -63,9 +73,17 @@ pub struct Maintainer {
     floor_bytes: u64,
 }
 
-impl fmt::Debug for Maintainer {
+/// A state without tail and open segment, with what its maintainer knows about it.
+pub(crate) struct ForkParts {
+    pub sealed: Sealed,
+    pub state: Arc<State>,
+    pub garbage: Garbage,
+    pub sweep: Sweep,
+}
+
+impl fmt::Debug for Worker {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Maintainer").field("failed", &self.failed).finish_non_exhaustive()
+        f.debug_struct("Worker").field("failed", &self.failed).finish_non_exhaustive()
     }
 }
 
@@ -86,32 +104,44 @@ pub struct Maintained {
 
 impl Maintainer {
     pub(crate) fn new(requests: Arc<Requests>, core: Core) -> Maintainer {
-        let notifier = Notifier(requests.clone());
-        Maintainer { requests, notifier, core, failed: None, reserve_bytes: 0, floor_bytes: 0 }
+        let worker = Arc::new(Mutex::new(Worker {
+            requests: requests.clone(),
+            notifier: Notifier(requests.clone()),
+            core,
+            failed: None,
+            reserve_bytes: 0,
+            floor_bytes: 0,
+        }));
+        *requests.worker.lock() = Arc::downgrade(&worker);
+        Maintainer { worker }
     }
 
     pub(crate) fn into_core(self) -> Core {
-        self.core
+        let worker =
+            Arc::into_inner(self.worker).expect("nobody forks a store that is being adopted");
+        worker.into_inner().core
     }
 
     /// Sets the free disk space that rewrites leave.
     pub fn set_reserve_bytes(&mut self, bytes: u64) {
-        self.reserve_bytes = bytes;
+        self.worker.lock().reserve_bytes = bytes;
     }
 
     /// Sets the free disk space below which no batch is written, as if the disk were full.
     pub fn set_floor_bytes(&mut self, bytes: u64) {
-        self.floor_bytes = bytes;
+        self.worker.lock().floor_bytes = bytes;
     }
 
     /// The most disk space that it takes to seal what has been published.
     pub fn owed_bytes(&self) -> u64 {
-        self.core.owed_bytes(&self.core.engine.state())
+        let core = &self.worker.lock().core;
+        core.owed_bytes(&core.engine.state())
     }
 
     /// The disk space that comes back without a compaction: replaced segments, and the file of the running rewrite.
     pub fn reclaimable_bytes(&self) -> u64 {
-        self.core.directory.retired_bytes() + self.core.rewrite.as_ref().map_or(0, Rewrite::bytes)
+        let core = &self.worker.lock().core;
+        core.directory.retired_bytes() + core.rewrite.as_ref().map_or(0, Rewrite::bytes)
     }
 
     /// Does one bounded step, which writes at most one batch. `now` is the time of the monotonic clock that
@@ -119,7 +149,7 @@ impl Maintainer {
     ///
     /// After an error every further step returns the same error. A full disk is not an error.
     pub fn step(&mut self, now: Duration) -> Result<Maintained, StoreError> {
-        self.run(|core, requests| {
+        self.worker.lock().run(|core, requests| {
             core.is_hurried = requests.is_hurried();
             core.step(now, requests)
         })
@@ -127,26 +157,34 @@ impl Maintainer {
 
     /// Looks at damaged records as a step does, and writes nothing.
     pub fn inspect(&mut self) -> Result<Maintained, StoreError> {
-        let lacks_space = self.core.engine.lacks_space.load(Ordering::Relaxed);
-        let inspected = self.run(|core, _| {
+        let mut worker = self.worker.lock();
+        let lacks_space = worker.core.engine.lacks_space.load(Ordering::Relaxed);
+        let inspected = worker.run(|core, _| {
             let state = core.begin_step();
             Ok(Maintained { idle: !core.inspect(&state), ..Maintained::default() })
         });
-        self.core.engine.lacks_space.store(lacks_space, Ordering::Relaxed);
+        worker.core.engine.lacks_space.store(lacks_space, Ordering::Relaxed);
         inspected
     }
 
     /// Writes behind all published changes, and completes a requested seal. It does nothing else.
     pub fn flush(&mut self) -> Result<Maintained, StoreError> {
-        self.run(|core, _| {
-            let mut done = Maintained { idle: true, ..Maintained::default() };
-            loop {
-                let state = core.begin_step();
-                if !core.write_behind(&state, true, &mut done)? {
-                    return Ok(done);
-                }
-            }
-        })
+        self.worker.lock().run(|core, _| core.flush())
+    }
+}
+
+impl Worker {
+    /// Seals all published changes. None if that fails, or if more were published meanwhile.
+    pub fn fork(&mut self) -> Option<ForkParts> {
+        let mut parts = None;
+        let sealing = self.run(|core, _| {
+            let done = core.flush()?;
+            core.seal_open()?;
+            core.directory.sync()?;
+            parts = core.fork();
+            Ok(done)
+        });
+        sealing.ok().and(parts)
     }
 
     fn run(
@@ -211,8 +249,11 @@ pub(crate) struct Core {
 }
 
 impl Core {
-    pub fn new(engine: Arc<Engine>, garbage: Garbage) -> Core {
+    /// `sweep` is None if `garbage` has all changes that the state's compaction has made superfluous.
+    pub fn new(engine: Arc<Engine>, garbage: Garbage, sweep: Option<Sweep>) -> Core {
         let state = engine.state();
+        let sweep = sweep.unwrap_or_else(|| Sweep::new(&state));
+        engine.swept_revision.store(sweep.swept_revision(), Ordering::Release);
         let newest = state.content.segments.iter().next_back();
         let dictionary = newest.and_then(|segment| Some(segment.dictionary.clone()?.1));
         Core {
@@ -221,7 +262,7 @@ impl Core {
             compressor: Compressor::new(&engine.config, dictionary),
             seal_request: None,
             garbage,
-            sweep: Sweep::new(&state),
+            sweep,
             hashing: Hashing::default(),
             planner: Planner::default(),
             passes: Passes::default(),
@@ -280,6 +321,28 @@ impl Core {
             return Ok(done);
         }
         Ok(Maintained { idle: true, pause, ..done })
+    }
+
+    fn flush(&mut self) -> Result<Maintained, FileError> {
+        let mut done = Maintained { idle: true, ..Maintained::default() };
+        loop {
+            let state = self.begin_step();
+            if !self.write_behind(&state, true, &mut done)? {
+                return Ok(done);
+            }
+        }
+    }
+
+    /// The open segment must be sealed. None if the tail has changes.
+    fn fork(&self) -> Option<ForkParts> {
+        let state = self.engine.state();
+        let Content { source, segments, tail } = state.content.clone();
+        (tail.start() == tail.end()).then(|| ForkParts {
+            sealed: Sealed::new(source, segments, state.revisions(), tail.end()),
+            state,
+            garbage: self.garbage.clone(),
+            sweep: self.sweep.clone(),
+        })
     }
 
     /// Does a step of a rewrite or of a sweep. Neither runs during the other. Returns false if there is nothing to do.

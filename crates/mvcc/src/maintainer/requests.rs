@@ -5,13 +5,15 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
-use crate::maintainer::Core;
+use crate::maintainer::{Core, Worker};
 
 /// The requests that the maintainer has not completed yet.
 #[derive(Default)]
 pub(crate) struct Requests {
     /// The maintainer's part of an adopted store.
     pub adopted: Mutex<Option<Core>>,
+    /// The maintainer, for forks.
+    pub worker: Mutex<Weak<Mutex<Worker>>>,
     /// The last defragmentation that was requested.
     defragmentation: Mutex<Weak<Mutex<DefragmentationStatus>>>,
     /// It keeps the tombstones of later revisions.

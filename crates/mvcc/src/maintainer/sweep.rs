@@ -19,8 +19,8 @@ const KEYS_PRUNED_MAX: usize = 128;
 /// A sweep visits the changes up to the compaction revision twice. First, each change up to and including that revision
 /// made the version it replaced superfluous. Second, each tombstone below that revision is superfluous itself, and its
 /// key is removed from the index. A tombstone exactly at the revision is kept, for a watcher that starts there.
-#[derive(Debug)]
-pub(super) struct Sweep {
+#[derive(Clone, Debug)]
+pub(crate) struct Sweep {
     /// The next change to check for a replaced version, and the next one to check for being a tombstone.
     next_replacing: u64,
     next_tombstone: u64,
@@ -49,6 +49,11 @@ impl Sweep {
     /// The compaction revision of the last sweep that has begun.
     pub fn revision(&self) -> i64 {
         self.revision
+    }
+
+    /// A compaction revision up to which everything is marked.
+    pub fn swept_revision(&self) -> i64 {
+        if self.is_done() { self.revision } else { -1 }
     }
 
     /// True when everything up to that revision is marked.

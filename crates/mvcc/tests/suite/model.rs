@@ -37,7 +37,7 @@ fn random_histories_agree_with_the_model() {
         counts;
     let rare = [seals, opens_of_older, defragmentations, increments, cleaned, compressed];
     assert!(rare.iter().all(|count| *count > 20), "{counts:?}");
-    assert!(counts.compaction_hashes > 100, "{counts:?}");
+    assert!(counts.compaction_hashes > 100 && counts.forks > 20, "{counts:?}");
 }
 
 /// Changes that cannot be written behind on a full disk remain readable, and are written once there is space.

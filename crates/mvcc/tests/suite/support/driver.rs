@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kvorum_disk::OpKind;
 use kvorum_mvcc::{
-    Config, Defragmentation, DefragmentationStatus, KeptFiles, Listing, Maintainer, Opened,
+    Config, Defragmentation, DefragmentationStatus, Fork, KeptFiles, Listing, Maintainer, Opened,
     ReadError, Restore, SealStatus, Sealed, Sealing, Store, View,
 };
 use kvorum_types::{KeyRange, RangeEnd, Revision};
@@ -24,6 +24,7 @@ pub struct Counts {
     pub opens_of_older: usize,
     pub defragmentations: usize,
     pub increments: usize,
+    pub forks: usize,
     pub compaction_hashes: usize,
     pub full_disks: usize,
     /// Checks of a store that had dropped tombstones, and of one whose files were less than half of its size.
@@ -40,6 +41,9 @@ struct Checkpoint {
     model: Model,
 }
 
+/// The state that an increment continues, and its index if it is a fork.
+type Base = (Sealed, Option<(Fork, Model)>);
+
 pub struct Driver<'a> {
     random: Random,
     counts: &'a mut Counts,
@@ -52,6 +56,7 @@ pub struct Driver<'a> {
     published: Model,
     pinned: Vec<(View, Model)>,
     sealing: Option<(Sealing, Model)>,
+    fork: Option<(Fork, Model)>,
     /// The newest one or two, newest last.
     checkpoints: VecDeque<Checkpoint>,
     defragmentation: Option<Defragmentation>,
@@ -88,6 +93,7 @@ impl Driver<'_> {
             published: Model::new(),
             pinned: Vec::new(),
             sealing: None,
+            fork: None,
             checkpoints: VecDeque::from([Checkpoint::new(sealed, Model::new())]),
             defragmentation: None,
             key_count: [3, 30, 300][random.below(3) as usize],
@@ -110,7 +116,8 @@ impl Driver<'_> {
             52..68 => self.publish(),
             68..85 => self.maintain(),
             85..90 => self.seal(),
-            90..94 => self.check_published(),
+            90..93 => self.check_published(),
+            93 => self.fork(),
             94 => self.defragmentation = Some(self.store().reader().defragment()),
             95..97 => self.check_pinned(),
             97 => self.reopen(),
@@ -230,6 +237,11 @@ impl Driver<'_> {
         self.sealing = Some((sealing, self.published.clone()));
     }
 
+    fn fork(&mut self) {
+        let fork = self.store().reader().forker().fork();
+        self.fork = fork.map(|fork| (fork, self.published.clone()));
+    }
+
     fn maintain(&mut self) {
         if self.is_tight && self.random.chance(50) {
             let kind = [OpKind::Write, OpKind::Create, OpKind::SyncDir];
@@ -288,6 +300,7 @@ impl Driver<'_> {
     fn reopen(&mut self) {
         (self.opened, self.sealing, self.defragmentation) = (None, None, None);
         self.pinned.clear();
+        self.fork = None;
         let disk = self.files.disk.fork();
         if self.random.chance(70) {
             disk.power_loss(self.random.number());
@@ -317,27 +330,34 @@ impl Driver<'_> {
             Some((view, model)) if self.random.chance(50) => (view.clone(), model.clone()),
             _ => (self.store().reader().view(), self.published.clone()),
         };
-        self.install(Restore::new(&self.files.directory), &view, 0, model);
+        self.install(Restore::new(&self.files.directory), None, &view, model);
     }
 
-    /// Restores the published state from a checkpoint and the changes after it.
+    /// Restores the published state from a checkpoint or a fork, and the changes after it.
     fn restore_increment(&mut self) {
         let view = self.store().reader().view();
-        let mut bases = self.checkpoints.iter().filter_map(|checkpoint| checkpoint.sealed.clone());
-        if let Some(base) = bases.find(|base| base.revisions().revision >= view.deletions_after()) {
-            let after = base.revisions().revision;
-            self.install(Restore::after(&base), &view, after, self.published.clone());
+        let forked =
+            self.fork.take().map(|(fork, model)| (fork.sealed().clone(), Some((fork, model))));
+        let saved = self.checkpoints.iter().filter_map(|it| Some((it.sealed.clone()?, None)));
+        let mut bases = forked.into_iter().chain(saved);
+        let is_usable = |(base, _): &Base| base.revisions().revision >= view.deletions_after();
+        if let Some(base) = bases.find(is_usable) {
             self.counts.increments += 1;
+            self.counts.forks += usize::from(base.1.is_some());
+            self.install(Restore::after(&base.0), Some(base), &view, self.published.clone());
         }
     }
 
-    /// Completes a restore with the changes after a revision, and sometimes adopts the new store.
-    fn install(&mut self, mut restore: Restore, view: &View, after: i64, model: Model) {
-        let export = view.export_after(after);
+    /// Completes a restore with the changes after its base, and sometimes adopts the new store.
+    fn install(&mut self, mut restore: Restore, base: Option<Base>, view: &View, model: Model) {
+        let export = view.export_after(base.as_ref().map_or(0, |(it, _)| it.revisions().revision));
         restore.set_time_marks(export.time_marks());
         blocks(export).into_iter().for_each(|block| restore.push(block).unwrap());
         let (listing, _files) = restore.finish(view.revisions()).unwrap();
-        let fresh = self.files.open(&listing);
+        let fresh = match base.and_then(|(_, fork)| fork) {
+            Some((fork, model)) => fork.open(&listing, model.leased(), |_| {}).unwrap(),
+            None => self.files.open(&listing),
+        };
         assert_eq!(fresh.leased, model.leased());
         check(&fresh.store.reader().view(), &model, &mut self.random, self.key_count);
         check_history(&fresh.store.reader().view(), &model, &mut self.random);
@@ -345,6 +365,7 @@ impl Driver<'_> {
             let reader = self.store().reader();
             self.checkpoints = [Checkpoint::new(fresh.sealed.clone(), model.clone())].into();
             self.store().adopt(fresh);
+            self.fork = None;
             (self.model, self.published, self.sealing) = (model.clone(), model, None);
             check(&reader.view(), &self.model, &mut self.random, self.key_count);
         }
