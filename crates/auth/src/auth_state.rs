@@ -81,20 +81,34 @@ impl KeyAccess<'_> {
 
     /// Returns an error unless the user may read the key, or the whole range.
     pub fn check_read(&self, key: &[u8], range_end: &[u8]) -> Result<(), AuthError> {
-        check(self.0.map(|grants| &grants.read), key, range_end)
+        check(self.0.is_none_or(|grants| grants.read.cover(key, range_end)))
     }
 
     /// Returns an error unless the user may write the key, or the whole range.
     pub fn check_write(&self, key: &[u8], range_end: &[u8]) -> Result<(), AuthError> {
-        check(self.0.map(|grants| &grants.write), key, range_end)
+        check(self.0.is_none_or(|grants| grants.write.cover(key, range_end)))
+    }
+
+    /// Returns an error unless the user may read every key of a sorted collection. `seek` returns the collection's first key
+    /// at or after its argument. It is called once, and once more for each granted range that holds keys.
+    pub fn check_read_all<'k>(
+        &self,
+        seek: impl FnMut(&[u8]) -> Option<&'k [u8]>,
+    ) -> Result<(), AuthError> {
+        check(self.0.is_none_or(|grants| grants.read.cover_all(seek)))
+    }
+
+    /// Like [`KeyAccess::check_read_all`], for writing.
+    pub fn check_write_all<'k>(
+        &self,
+        seek: impl FnMut(&[u8]) -> Option<&'k [u8]>,
+    ) -> Result<(), AuthError> {
+        check(self.0.is_none_or(|grants| grants.write.cover_all(seek)))
     }
 }
 
-fn check(spans: Option<&Spans>, key: &[u8], range_end: &[u8]) -> Result<(), AuthError> {
-    match spans.is_none_or(|spans| spans.cover(key, range_end)) {
-        true => Ok(()),
-        false => Err(AuthError::PermissionDenied),
-    }
+fn check(is_allowed: bool) -> Result<(), AuthError> {
+    if is_allowed { Ok(()) } else { Err(AuthError::PermissionDenied) }
 }
 
 impl AuthState {

@@ -65,20 +65,42 @@ impl Spans {
     ///
     /// A range that ends before it begins selects no key. It needs permission for its first key, as mostly in etcd.
     pub(crate) fn cover(&self, key: &[u8], range_end: &[u8]) -> bool {
-        let after = self.0.partition_point(|span| span.start <= key);
-        let Some(span) = after.checked_sub(1).and_then(|last| self.0.get(last)) else {
-            return false;
-        };
+        let Some(span) = self.last_up_to(key) else { return false };
         match range_end {
             [0] => span.end.is_none(),
             end if key < end => span.end.as_ref().is_none_or(|last| end <= last.as_ref()),
             _ => span.ends_after(key),
         }
     }
+
+    /// True if the set has every key of a sorted collection. `seek` returns the collection's first key at or after its
+    /// argument.
+    ///
+    /// After a key that is covered, the search resumes at the end of its range. So each range costs at most one seek, however
+    /// many keys it covers.
+    pub(crate) fn cover_all<'k>(&self, mut seek: impl FnMut(&[u8]) -> Option<&'k [u8]>) -> bool {
+        let mut from: &[u8] = &[];
+        while let Some(key) = seek(from) {
+            match self.last_up_to(key).filter(|span| span.ends_after(key)) {
+                None => return false,
+                Some(Span { end: None, .. }) => return true,
+                Some(Span { end: Some(end), .. }) => from = end,
+            }
+        }
+        true
+    }
+
+    /// The last range that starts at or before `key`. No other one can hold the key.
+    fn last_up_to(&self, key: &[u8]) -> Option<&Span> {
+        let after = self.0.partition_point(|span| span.start <= key);
+        self.0.get(after.checked_sub(1)?)
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use kvorum_random::Random;
 
     use super::*;
@@ -173,5 +195,47 @@ mod tests {
                 .all(|wanted| granted.iter().any(|one| is_in(&one.key, &one.range_end, &wanted)));
             assert_eq!(union.cover(&key, &end), all_granted, "{granted:?} {key:?} {end:?}");
         }
+    }
+
+    /// The answer of `cover_all`, and the number of its seeks.
+    fn cover_all(union: &Spans, keys: &BTreeSet<Vec<u8>>) -> (bool, usize) {
+        let mut seek_count = 0;
+        let is_covered = union.cover_all(|from| {
+            seek_count += 1;
+            keys.range(from.to_vec()..).next().map(Vec::as_slice)
+        });
+        (is_covered, seek_count)
+    }
+
+    #[test]
+    fn ten_times_the_keys_take_no_more_seeks() {
+        let union = spans(&[("a/", "a0"), ("b", ""), ("c/", "c0"), ("e/", "e0")]);
+        for count in [100, 1000] {
+            let keys = (0..count).flat_map(|it| [format!("a/{it}"), format!("c/{it}")]);
+            let mut keys: BTreeSet<Vec<u8>> = keys.map(String::into_bytes).collect();
+            assert_eq!(cover_all(&union, &keys), (true, 3), "{count} keys in each range");
+            keys.insert(b"d".to_vec());
+            assert_eq!(cover_all(&union, &keys), (false, 3), "{count} keys in each range");
+        }
+    }
+
+    #[test]
+    fn a_collection_is_covered_if_each_of_its_keys_is() {
+        let mut random = Random::new(90);
+        // Zero bytes make keys that follow each other directly, and ranges without an end.
+        let mut pick = || -> Vec<u8> {
+            (0..random.below(4)).map(|_| b"\0ab"[random.below(3) as usize]).collect()
+        };
+        let mut counts = [0; 2];
+        for round in 0..20_000 {
+            let granted: Vec<Permission> =
+                (0..6).map(|_| Permission::new(Access::Read, pick(), pick())).collect();
+            let union = Spans::union(granted.iter());
+            let keys: BTreeSet<Vec<u8>> = (0..round % 6).map(|_| pick()).collect();
+            let expected = keys.iter().all(|key| union.cover(key, &[]));
+            assert_eq!(cover_all(&union, &keys).0, expected, "{union:?} {keys:?}");
+            counts[usize::from(expected)] += usize::from(keys.len() > 1);
+        }
+        assert!(counts.iter().all(|count| *count > 500), "denied and allowed: {counts:?}");
     }
 }

@@ -76,6 +76,12 @@ impl LeaseView {
         self.keys.range(from..).take_while(move |(of, _)| *of == id).map(|(_, key)| &**key)
     }
 
+    /// The first key attached to a lease that is at or after `from`.
+    pub fn first_key_from(&self, id: LeaseId, from: &[u8]) -> Option<&[u8]> {
+        let (of, key) = self.keys.range((id, Key::from(from))..).next()?;
+        (*of == id).then_some(&**key)
+    }
+
     /// All leases, ordered by id.
     pub fn iter(&self) -> impl Iterator<Item = (LeaseId, Lease)> {
         self.leases.iter().map(|(id, lease)| (*id, *lease))

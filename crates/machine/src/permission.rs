@@ -10,7 +10,8 @@
 //! | revoking or renewing a lease | writing every key attached to it |
 //! | a lease's keys | reading each of them |
 //!
-//! These checks run when a request arrives, and again when it is applied.
+//! These checks run when a request arrives, and again when it is applied. The check of a lease does not visit its keys: it
+//! takes one search for each of the user's ranges that holds some of them.
 
 use kvorum_auth::{AuthError, KeyAccess};
 use kvorum_lease::LeaseView;
@@ -84,7 +85,8 @@ impl<L: Fn() -> LeaseView> Permissions<'_, L> {
         if self.key_access.is_all() {
             return Ok(());
         }
-        (self.leases)().keys(lease).try_for_each(|key| self.key_access.check_write(key, &[]))
+        let leases = (self.leases)();
+        self.key_access.check_write_all(|from| leases.first_key_from(lease, from))
     }
 
     /// Checks that the user may read every key attached to a lease.
@@ -92,7 +94,8 @@ impl<L: Fn() -> LeaseView> Permissions<'_, L> {
         if self.key_access.is_all() {
             return Ok(());
         }
-        (self.leases)().keys(lease).try_for_each(|key| self.key_access.check_read(key, &[]))
+        let leases = (self.leases)();
+        self.key_access.check_read_all(|from| leases.first_key_from(lease, from))
     }
 }
 
@@ -106,8 +109,8 @@ mod tests {
 
     use super::*;
 
-    /// Runs `check` as a user who may read `r`, write `w` and do both with `rw`. The key `r` is attached to lease 1, and `w`
-    /// to lease 2.
+    /// Runs `check` as a user who may read `r`, write `w` and do both with `rw`. The key `r` is attached to lease 1, `w`
+    /// to lease 2, and `rw` and `x` to lease 4.
     fn is_allowed(
         check: impl FnOnce(&Permissions<'_, &dyn Fn() -> LeaseView>) -> Result<(), AuthError>,
     ) -> bool {
@@ -130,9 +133,9 @@ mod tests {
             auth_state.apply(change).unwrap();
         }
         let mut leases = Table::new();
-        for (id, key) in [(1, "r"), (2, "w")] {
+        for (id, keys) in [(1, &["r"][..]), (2, &["w"]), (4, &["rw", "x"])] {
             leases.grant(LeaseId(id), 10, 0).unwrap();
-            leases.attach(key.as_bytes(), LeaseId(id));
+            keys.iter().for_each(|key| leases.attach(key.as_bytes(), LeaseId(id)));
         }
         let leases: &dyn Fn() -> LeaseView = &|| leases.view();
         let claim = Claim { user: "ada", revision: auth_state.revision() };
@@ -219,6 +222,8 @@ mod tests {
         assert!(!is_allowed(|user| user.check_lease_write(LeaseId(1))));
         assert!(is_allowed(|user| user.check_lease_write(LeaseId(2))));
         assert!(is_allowed(|user| user.check_lease_write(LeaseId(3))), "it does not exist");
+        assert!(!is_allowed(|user| user.check_lease_read(LeaseId(4))), "its second key counts");
+        assert!(!is_allowed(|user| user.check_lease_write(LeaseId(4))), "its second key counts");
     }
 
     /// Regression test for GHSA-xg4h-6gfc-h4m8: a watch of all keys from one on needed permission for that key alone.

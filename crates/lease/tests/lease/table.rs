@@ -26,6 +26,10 @@ impl Model {
         for id in (-3..12).map(LeaseId) {
             assert_eq!(view.get(id), self.leases.get(&id).copied(), "{place}");
             assert_eq!(view.keys(id).collect::<Vec<_>>(), self.keys(id), "{place}: keys of {id}");
+            for from in [&b""[..], b"key-15", b"key-5\0"] {
+                let first = self.keys(id).into_iter().find(|key| *key >= from);
+                assert_eq!(view.first_key_from(id, from), first, "{place}: {id} from {from:?}");
+            }
             let from: Vec<_> = leases.iter().copied().filter(|(other, _)| *other >= id).collect();
             assert_eq!(view.iter_from(id).collect::<Vec<_>>(), from, "{place}: from {id}");
         }
