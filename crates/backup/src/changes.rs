@@ -72,16 +72,10 @@ impl Changes {
     /// The changes after a revision. Without the baseline of that state, leases, users and quotas are whole.
     pub(crate) fn of(pin: &Pin, revision: i64, baseline: Option<&Baseline>) -> Changes {
         let view = pin.view();
-        let leases = pin.leases();
         let auth = pin.auth();
-        // The time that remains of a lease does not count: a restored one has its whole TTL.
-        let granted = leases.iter().filter(|(id, lease)| {
-            baseline.and_then(|it| it.leases.get(*id)).is_none_or(|before| before.ttl != lease.ttl)
-        });
-        let revoked = baseline
-            .iter()
-            .flat_map(|it| it.leases.iter())
-            .filter(|(id, _)| leases.get(*id).is_none());
+        let no_leases = LeaseView::default();
+        let (granted, revoked) =
+            lease_changes(baseline.map_or(&no_leases, |it| &it.leases), pin.leases());
         let export = view.export_after(revision).without_index();
         let mut marks = export.time_marks();
         if view.revision() > revision
@@ -93,8 +87,8 @@ impl Changes {
         let preface = Preface {
             quotas: baseline.is_none_or(|it| it.quotas != quotas).then(|| quotas.encode()),
             is_whole: baseline.is_none(),
-            granted: granted.map(|(id, lease)| Granted { id: id.0, ttl: lease.ttl }).collect(),
-            revoked: revoked.map(|(id, _)| id.0).collect(),
+            granted,
+            revoked,
             auth: baseline
                 .is_none_or(|it| !Arc::ptr_eq(&it.auth, auth))
                 .then(|| auth.without_token_key().encode()),
@@ -112,5 +106,42 @@ impl Changes {
             write_frame(body, &block)?;
         }
         write_frame(body, &[])
+    }
+}
+
+/// The leases that were granted between two states, and the ids of those that were revoked.
+fn lease_changes(older: &LeaseView, newer: &LeaseView) -> (Vec<Granted>, Vec<i64>) {
+    let mut granted = Vec::new();
+    let mut revoked = Vec::new();
+    for (id, old, new) in newer.changes_since(older) {
+        match new {
+            None => revoked.push(id.0),
+            // The time that remains of a lease does not count: a restored one has its whole TTL.
+            Some(new) if old.is_some_and(|old| old.ttl == new.ttl) => {}
+            Some(new) => granted.push(Granted { id: id.0, ttl: new.ttl }),
+        }
+    }
+    (granted, revoked)
+}
+
+#[cfg(test)]
+mod tests {
+    use kvorum_lease::Table;
+    use kvorum_types::LeaseId;
+
+    use super::*;
+
+    #[test]
+    fn grants_revokes_and_new_ttls_are_changes_and_checkpoints_are_not() {
+        let mut table = Table::new();
+        (1..=5).for_each(|id| table.grant(LeaseId(id), 60, 1).unwrap());
+        let older = table.view();
+        table.checkpoint(LeaseId(1), 1, 30);
+        (2..=4).for_each(|id| _ = table.revoke(LeaseId(id)));
+        for (id, ttl) in [(3, 60), (4, 90), (6, 10)] {
+            table.grant(LeaseId(id), ttl, 2).unwrap();
+        }
+        let granted = vec![Granted { id: 4, ttl: 90 }, Granted { id: 6, ttl: 10 }];
+        assert_eq!(lease_changes(&older, &table.view()), (granted, vec![2]));
     }
 }

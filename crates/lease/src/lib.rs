@@ -49,8 +49,8 @@
 //!
 //! # Costs
 //!
-//! All operations take O(log n) in the number of leases, and a step of a scan takes O(its length). Only the encoding
-//! of their owners scans all leases at once.
+//! All operations take O(log n) in the number of leases, and a step of a scan takes O(its length). Comparing two views
+//! takes O(log n) for each change between them. Only the encoding of their owners scans all leases at once.
 
 mod event;
 mod owners;

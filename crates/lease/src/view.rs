@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use imbl::ordmap::DiffItem;
 use imbl::{OrdMap, OrdSet};
 use kvorum_types::LeaseId;
 
@@ -91,6 +92,18 @@ impl LeaseView {
     pub fn iter_from(&self, first: LeaseId) -> impl Iterator<Item = (LeaseId, Lease)> {
         self.leases.range(first..).map(|(id, lease)| (*id, *lease))
     }
+
+    /// The leases that differ from an older view, ordered by id, each with its old and its new state. None means that the
+    /// lease does not exist.
+    ///
+    /// Views of one table share what has not changed, and that is skipped. So each change costs a logarithm. After a snapshot
+    /// has replaced the table, all leases are compared.
+    pub fn changes_since<'a>(
+        &'a self,
+        older: &'a LeaseView,
+    ) -> impl Iterator<Item = (LeaseId, Option<Lease>, Option<Lease>)> {
+        differences(&older.leases, &self.leases)
+    }
 }
 
 impl std::fmt::Debug for LeaseView {
@@ -99,5 +112,84 @@ impl std::fmt::Debug for LeaseView {
             .field("leases", &self.len())
             .field("keys", &self.key_count())
             .finish()
+    }
+}
+
+fn differences<'a, V: Copy + PartialEq>(
+    old: &'a OrdMap<LeaseId, V>,
+    new: &'a OrdMap<LeaseId, V>,
+) -> impl Iterator<Item = (LeaseId, Option<V>, Option<V>)> {
+    old.diff(new).map(|difference| match difference {
+        DiffItem::Add(id, new) => (*id, None, Some(*new)),
+        DiffItem::Update { old: (id, old), new: (_, new) } => (*id, Some(*old), Some(*new)),
+        DiffItem::Remove(id, old) => (*id, Some(*old), None),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+    use std::collections::BTreeSet;
+
+    use kvorum_random::Random;
+
+    use super::*;
+    use crate::table::Table;
+
+    /// A value that counts its comparisons.
+    #[derive(Clone, Copy)]
+    struct Counted<'a>(&'a Cell<usize>);
+
+    impl PartialEq for Counted<'_> {
+        fn eq(&self, _: &Self) -> bool {
+            self.0.set(self.0.get() + 1);
+            true
+        }
+    }
+
+    /// The comparisons that it takes to find no change, and to find one revoke and one grant, among `count` leases.
+    fn comparisons(count: i64) -> [usize; 2] {
+        let counter = Cell::new(0);
+        let old: OrdMap<_, _> = (0..count).map(|id| (LeaseId(id), Counted(&counter))).collect();
+        let mut new = old.clone();
+        assert_eq!(differences(&old, &new).count(), 0);
+        let idle = counter.take();
+        new.remove(&LeaseId(count / 2));
+        new.insert(LeaseId(count), Counted(&counter));
+        assert_eq!(differences(&old, &new).count(), 2);
+        [idle, counter.take()]
+    }
+
+    #[test]
+    fn finding_the_changes_among_ten_times_the_leases_takes_about_as_many_comparisons() {
+        let ([idle, changed], [idle_of_more, changed_of_more]) =
+            (comparisons(5000), comparisons(50_000));
+        assert!(idle.max(idle_of_more) <= 1, "{idle}, then {idle_of_more}");
+        assert!(changed_of_more <= 2 * changed, "{changed}, then {changed_of_more}");
+    }
+
+    /// A change that is missed here would be missing from a backup.
+    #[test]
+    fn the_changes_are_those_that_a_comparison_of_all_leases_finds() {
+        let (mut random, mut table) = (Random::new(90), Table::new());
+        for round in 0..400 {
+            let older = table.view();
+            for _ in 0..[1, 3, 40, 600][random.below(4) as usize] {
+                let id = LeaseId(1 + random.below(3000) as i64);
+                // The table grows and shrinks in turns, so that nodes are split and merged.
+                if random.chance(if round / 50 % 2 == 0 { 20 } else { 90 }) {
+                    table.revoke(id);
+                } else if let Some(lease) = table.lease(id) {
+                    table.checkpoint(id, lease.granted, random.below(5) as i64);
+                } else {
+                    table.grant(id, 10, round).unwrap();
+                }
+            }
+            let newer = table.view();
+            let ids: BTreeSet<_> = older.iter().chain(newer.iter()).map(|(id, _)| id).collect();
+            let all = ids.into_iter().map(|id| (id, older.get(id), newer.get(id)));
+            let expected: Vec<_> = all.filter(|(_, old, new)| old != new).collect();
+            assert_eq!(newer.changes_since(&older).collect::<Vec<_>>(), expected, "round {round}");
+        }
     }
 }

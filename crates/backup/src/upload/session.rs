@@ -303,6 +303,9 @@ impl Session {
             chain.end = state.point;
             chain.baseline = Some(baseline);
             self.saved_seconds = state.stamp.seconds;
+        } else if let Some(chain) = self.chain.as_mut().filter(|_| changes.is_empty) {
+            // Checkpoints of leases cause no upload. Without a new baseline, every later step would compare those leases again.
+            chain.baseline = Some(baseline);
         }
         self.options.source.report(Event::Needs(state.point.revision));
         Ok(pin)
