@@ -21,7 +21,7 @@
 //! | state | receives | leaves the state when |
 //! |---|---|---|
 //! | synced | new changes as the hub reads them | its client does not read: blocked |
-//! | catching up | past changes from its next revision on, read once for many | it reaches the hub's revision: synced |
+//! | catching up | past changes from its next revision on, in turns with others | it reaches the hub's revision: synced |
 //! | listing | the keys at one revision, page by page (not in etcd) | all keys are sent: synced or catching up |
 //! | blocked | nothing, and nothing is read for it | its client has read half of the queue: catching up or listing |
 //! | parked | nothing: it needs a damaged record | a pause has passed: it tries again, and is cancelled if the record is lost |
@@ -44,6 +44,7 @@
 //! - A progress reply is sent only when all the watchers it covers are synced. It carries the hub's revision and is
 //!   queued after their events.
 //! - A synced watcher is not cancelled when a compaction overtakes the hub: see [`kvorum_mvcc::Follower`].
+//! - A watcher that is catching up never waits for the whole scan of one that is further behind: see `backlog.rs`.
 //! - A stream's queue holds at most `queue_bytes_max` plus one response, and in addition short replies to cancel
 //!   requests, at most one per watcher. Cancel requests take effect at once, even if the client does not read.
 //! - The length of a step is limited by [`Options`], except that a revision is always sent as a whole, however large.
@@ -59,6 +60,7 @@ mod reply;
 mod request;
 mod stream;
 
+mod backlog;
 mod channel;
 mod compat;
 mod encoder;

@@ -83,6 +83,16 @@ impl Run {
         Ok((Run::new(changes, main, main), missing))
     }
 
+    /// The position at which the next run begins.
+    pub fn end(&self) -> Revision {
+        Revision::new(self.last + 1, 0)
+    }
+
+    /// The size of the records of the changes.
+    pub fn bytes(&self) -> usize {
+        bytes_of(&self.changes)
+    }
+
     /// Removes the revision that begins at `place`, and everything after it, for the next run.
     pub fn cut(&mut self, place: u32) {
         if let Some(first) = self.changes.get(place as usize) {
@@ -95,6 +105,10 @@ impl Run {
             );
         }
     }
+}
+
+fn bytes_of(changes: &[Change]) -> usize {
+    changes.iter().map(|change| change.record.bytes().len()).sum()
 }
 
 /// The ascending indexes of changes in a run. Consecutive indexes are stored as one span, so that ranges holding most

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvorum_types::{KeyRange, RangeEnd};
+use kvorum_types::{KeyRange, RangeEnd, Revision};
 
 use crate::channel::StreamShared;
 use crate::run::Variant;
@@ -41,6 +41,11 @@ pub(crate) struct Watcher {
 }
 
 impl Watcher {
+    /// The next change that the watcher needs, unless it is synced.
+    pub fn position(&self) -> Revision {
+        Revision::new(self.next_revision, 0)
+    }
+
     /// Approximate memory used by a watcher of `range`.
     pub fn weight(range: &KeyRange) -> usize {
         let end = match &range.end {

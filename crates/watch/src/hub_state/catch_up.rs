@@ -1,76 +1,98 @@
 //! Sends past changes to watchers that are catching up.
 //!
-//! Watchers catch up in rounds, from the oldest revision that one of them wants to the newest. Each run of changes is
-//! read once per round and sent to every watcher that has reached it. A watcher that arrives too late for a round waits
-//! for the next one, so no watcher can keep others from being served.
+//! Each step reads one run, and sends it to the watchers that have reached it. The [backlog](crate::backlog) decides where
+//! the run begins.
 
 use std::collections::BTreeMap;
 
-use kvorum_mvcc::{FileError, MissingRecord, Read, ReadError};
+use kvorum_mvcc::{FileError, MissingRecord, Read, ReadError, View};
+use kvorum_types::Revision;
 
-use crate::hub_state::deliver::Match;
+use crate::hub_state::deliver::{Match, Refusal};
 use crate::hub_state::{HubState, fatal};
 use crate::run::Run;
+use crate::watcher::State;
+
+/// The cost of a run beside its bytes, as a fraction of the bytes of a step. So many tiny runs count as a full one.
+const TINY_RUNS_PER_STEP: usize = 16;
 
 impl HubState {
     /// Sends the next run to some of the watchers that have reached it. Returns true if there may be more to do.
     pub(super) fn catch_up(&mut self) -> Result<bool, FileError> {
         let view = self.shared.reader.view();
-        let Some(start) = self.catch_up_start(view.revision()) else { return Ok(false) };
-        debug_assert!(start.0 <= self.revision, "{start:?} catches up with {}", self.revision);
-        if start.0 < view.compact_revision() {
+        let Some(turn) = self.catching_up.next_turn(view.revision()) else { return Ok(false) };
+        let (from, _) = turn.first;
+        debug_assert!(from.main <= self.revision, "{turn:?} catches up with {}", self.revision);
+        if from.main < view.compact_revision() {
             self.cancel_all_before(view.compact_revision());
             return Ok(true);
         }
-        let read = match Run::read(&view, start.0, self.options().step_bytes_max) {
-            Err(ReadError::Damaged { .. }) => Run::read_around(&view, start.0, &self.shared.reader),
-            read => read.map(|run| (run, Vec::new())),
-        };
-        let (mut run, missing) = match read {
+        let (mut run, missing) = match self.read_past(&view, from) {
             Ok(read) => read,
             Err(error) => {
                 fatal(error)?;
                 return Ok(true);
             }
         };
-        let mut group: Vec<u32> = self
-            .catching_up
-            .range(start..=(run.last, u32::MAX))
-            .take(self.options().catch_up_watchers_max)
-            .map(|(_, number)| *number)
-            .collect();
+        let read_bytes = run.bytes() + self.options().step_bytes_max.div_ceil(TINY_RUNS_PER_STEP);
+        let reached = self.catching_up.reached(turn, run.end());
+        let reached = reached.take(self.options().catch_up_watchers_max);
+        let mut group: Vec<u32> = reached.map(|(_, number)| number).collect();
         group.retain(|number| !self.park_if_affected(*number, &missing));
-        let mut by_range: BTreeMap<u32, Vec<u32>> = BTreeMap::new();
-        for &number in &group {
-            by_range.entry(self.watcher(number).range).or_default().push(number);
-        }
-        let mut matches: Vec<Match> = by_range
-            .into_iter()
-            .map(|(range, watchers)| Match { range, watchers, ..Match::default() })
-            .collect();
-        self.match_given(&mut run, &view, &mut matches);
+        let mut matches = self.by_range(&group);
+        let cost = read_bytes as u64 + self.match_given(&mut run, &view, &mut matches);
         // Watchers that begin after a cut are not sent anything from this run.
-        group.retain(|number| self.watcher(*number).next_revision <= run.last);
+        group.retain(|number| self.watcher(*number).position() < run.end());
         // Watchers that receive the newest changes also get the current revision in the response, as in etcd.
         let revision = if run.last == view.revision() { run.last } else { 0 };
         let refused = BTreeMap::from_iter(self.deliver(&run, &view, &matches, revision)?);
         for number in group {
-            self.leave(number);
-            match refused.get(&number) {
-                Some(&refusal) => self.hold_back(number, refusal),
-                None => {
-                    let watcher = self.watcher_mut(number);
-                    watcher.next_revision = run.last + 1;
-                    let slot = watcher.stream;
-                    let stream = self.stream_mut(slot);
-                    stream.caught_up_to = stream.caught_up_to.max(run.last);
-                    self.resume_watcher(number);
-                }
-            }
+            self.advance(number, &run, refused.get(&number).copied(), cost);
         }
-        let left = self.catching_up.range(start..=(run.last, u32::MAX)).next();
-        self.catch_up_from = left.copied().unwrap_or((run.last + 1, 0));
+        self.catching_up.end_turn(turn, run.end(), cost);
         Ok(true)
+    }
+
+    /// Reads a run, and the damaged records that it lacks.
+    fn read_past(
+        &self,
+        view: &View,
+        from: Revision,
+    ) -> Result<(Run, Vec<MissingRecord>), ReadError> {
+        match Run::read(view, from.main, self.options().step_bytes_max) {
+            Err(ReadError::Damaged { .. }) => {
+                Run::read_around(view, from.main, &self.shared.reader)
+            }
+            read => read.map(|run| (run, Vec::new())),
+        }
+    }
+
+    /// Groups watchers by their range.
+    fn by_range(&self, group: &[u32]) -> Vec<Match> {
+        let mut by_range: BTreeMap<u32, Vec<u32>> = BTreeMap::new();
+        for &number in group {
+            by_range.entry(self.watcher(number).range).or_default().push(number);
+        }
+        let matched = |(range, watchers)| Match { range, watchers, ..Match::default() };
+        by_range.into_iter().map(matched).collect()
+    }
+
+    /// Moves a watcher past a run that has had this cost, unless the watcher has refused it.
+    fn advance(&mut self, number: u32, run: &Run, refusal: Option<Refusal>, cost: u64) {
+        let tag = self.catching_up.tag(number) + cost;
+        self.leave(number);
+        if let Some(refusal) = refusal {
+            return self.hold_back(number, refusal);
+        }
+        let watcher = self.watcher_mut(number);
+        watcher.next_revision = run.last + 1;
+        let slot = watcher.stream;
+        let stream = self.stream_mut(slot);
+        stream.caught_up_to = stream.caught_up_to.max(run.last);
+        self.resume_watcher(number);
+        if self.watcher(number).state == State::CatchingUp {
+            self.catching_up.set_tag((run.end(), number), tag);
+        }
     }
 
     /// Parks a watcher whose range may hold the key of one of these records. Returns true if it did.
@@ -84,17 +106,10 @@ impl HubState {
         true
     }
 
-    /// The watcher to continue with: the next one of this round, or the first one of a new round.
-    fn catch_up_start(&self, published: i64) -> Option<(i64, u32)> {
-        let next = self.catching_up.range(self.catch_up_from..).next();
-        let is_there = |start: &&(i64, u32)| start.0 <= published;
-        next.filter(is_there).or_else(|| self.catching_up.first().filter(is_there)).copied()
-    }
-
     fn cancel_all_before(&mut self, compact_revision: i64) {
         for _ in 0..self.options().catch_up_watchers_max {
-            match self.catching_up.first() {
-                Some(&(next_revision, number)) if next_revision < compact_revision => {
+            match self.catching_up.oldest() {
+                Some((position, number)) if position.main < compact_revision => {
                     self.cancel_compacted(number, compact_revision);
                 }
                 _ => return,

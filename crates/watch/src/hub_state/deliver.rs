@@ -75,8 +75,9 @@ impl HubState {
         matches
     }
 
-    /// Finds the changes in the given ranges. A run with too many matches is cut.
-    pub(super) fn match_given(&mut self, run: &mut Run, view: &View, matches: &mut [Match]) {
+    /// Finds the changes in the given ranges. A run with too many matches is cut. Returns the estimated size of the
+    /// previous values.
+    pub(super) fn match_given(&mut self, run: &mut Run, view: &View, matches: &mut [Match]) -> u64 {
         for (place, matched) in (0..).zip(&*matches) {
             self.ranges.entry_mut(matched.range).matched = place;
         }
@@ -88,6 +89,7 @@ impl HubState {
             }
         });
         self.forget_matched(matches);
+        matches.iter().map(|matched| matched.previous_bytes).max().unwrap_or(0)
     }
 
     /// Calls `visit` with the index of each change, the size of its previous value, and every range that holds it. When the

@@ -31,6 +31,7 @@ use kvorum_mvcc::{FileError, Follower, ReadError};
 
 use self::parking::Parking;
 pub use self::parking::RepairCheck;
+use crate::backlog::Backlog;
 use crate::channel::{PushResult, StreamShared};
 use crate::hub_shared::{HubStats, Shared};
 use crate::options::Options;
@@ -79,9 +80,7 @@ pub(crate) struct HubState {
     parking: Parking,
     synced_count: usize,
     blocked_count: usize,
-    /// Watchers that are catching up, by their next revision, and the place to continue from.
-    catching_up: BTreeSet<(i64, u32)>,
-    catch_up_from: (i64, u32),
+    catching_up: Backlog,
     /// The progress of watchers through their initial keys, those of them that are not blocked, and the last one
     /// served.
     listings: BTreeMap<u32, Listing>,
@@ -118,8 +117,7 @@ impl HubState {
             parking: Parking::default(),
             synced_count: 0,
             blocked_count: 0,
-            catching_up: BTreeSet::new(),
-            catch_up_from: (0, 0),
+            catching_up: Backlog::default(),
             listings: BTreeMap::new(),
             listing: BTreeSet::new(),
             listed_last: 0,
@@ -213,7 +211,7 @@ impl HubState {
 
     /// Removes a watcher from the list of its current state.
     fn leave(&mut self, number: u32) {
-        let &Watcher { state, range, stream, next_revision, .. } = self.watcher(number);
+        let &Watcher { state, range, stream, .. } = self.watcher(number);
         if !matches!(state, State::Synced { .. }) {
             let state = self.stream_mut(stream);
             state.unsynced_count -= 1;
@@ -233,10 +231,7 @@ impl HubState {
                     self.watcher_mut(moved).state = State::Synced { place };
                 }
             }
-            State::CatchingUp => {
-                let was_listed = self.catching_up.remove(&(next_revision, number));
-                debug_assert!(was_listed, "watcher {number} was not listed at {next_revision}");
-            }
+            State::CatchingUp => self.catching_up.remove((self.watcher(number).position(), number)),
             State::Listing => {
                 let was_listed = self.listing.remove(&number);
                 debug_assert!(was_listed, "watcher {number} was not listed for its initial keys");
@@ -251,7 +246,7 @@ impl HubState {
 
     /// Adds a watcher, which must have left its old state, to the list of its new state.
     fn enter(&mut self, number: u32, state: State) {
-        let &Watcher { range, stream, next_revision, .. } = self.watcher(number);
+        let &Watcher { range, stream, .. } = self.watcher(number);
         if !matches!(state, State::Synced { .. }) {
             self.stream_mut(stream).unsynced_count += 1;
         }
@@ -261,7 +256,7 @@ impl HubState {
                 self.synced_count += 1;
                 *place = self.ranges.add_synced(range, number);
             }
-            State::CatchingUp => _ = self.catching_up.insert((next_revision, number)),
+            State::CatchingUp => self.catching_up.insert((self.watcher(number).position(), number)),
             State::Listing => _ = self.listing.insert(number),
             State::Blocked => {
                 self.blocked_count += 1;

@@ -1,6 +1,7 @@
 //! One binary for all integration tests of this crate: each links the whole crate.
 
 mod damage;
+mod fairness;
 mod limits;
 mod model;
 mod regressions;
