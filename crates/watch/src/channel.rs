@@ -2,6 +2,10 @@
 //!
 //! The server's side and the hub's side share a [`StreamChannel`]: requests go one way, replies the other. Both hold
 //! its lock only to add or take something.
+//!
+//! Nothing may come between the fragments of a response. etcd's Go client joins fragments in one buffer for the whole stream,
+//! and silently loses events if a reply for another watcher interrupts them. So from the first fragment to the last, other
+//! replies wait in a second queue.
 
 use std::fmt;
 use std::sync::Arc;
@@ -56,6 +60,17 @@ pub(crate) struct StreamChannel {
     pub meter: Option<Box<dyn Meter>>,
     /// The memory of the stream's watchers.
     watchers_bytes: usize,
+    /// The events that its watchers have collected of large revisions.
+    collected_bytes: usize,
+    open_response: Option<OpenResponse>,
+}
+
+/// A response of which some fragments are queued or sent, but not the last one.
+#[derive(Debug)]
+struct OpenResponse {
+    watch_id: i64,
+    /// The replies for other watchers.
+    waiting: Queue,
 }
 
 /// The result of pushing something to a stream.
@@ -81,41 +96,28 @@ impl StreamShared {
 
     /// Queues a reply even if the queue is full. The caller has checked for space, or will not add more.
     pub fn push(&self, reply: Reply) -> PushResult {
-        let mut channel = self.channel.lock();
-        if channel.is_closed || channel.ended.is_some() {
-            return PushResult::Behind(0);
-        }
-        let was_empty = channel.queue.is_empty();
-        channel.queue.push(reply);
-        channel.update_meter();
-        if was_empty { PushResult::First(0) } else { PushResult::Behind(0) }
+        let count = reply.events.len();
+        self.channel.lock().push(reply.watch_id, reply.fragment, |queue| {
+            queue.push(reply);
+            count
+        })
     }
 
     /// Queues the reply to a cancel request even if the queue is full. It takes less memory than the watcher did.
     pub fn push_canceled(&self, watch_id: i64, revision: i64) -> PushResult {
-        let mut channel = self.channel.lock();
-        if channel.is_closed || channel.ended.is_some() {
-            return PushResult::Behind(0);
-        }
-        let was_empty = channel.queue.is_empty();
-        channel.queue.push_canceled(watch_id, revision);
-        channel.update_meter();
-        if was_empty { PushResult::First(0) } else { PushResult::Behind(0) }
+        self.channel.lock().push(watch_id, false, |queue| {
+            queue.push_canceled(watch_id, revision);
+            0
+        })
     }
 
     /// Queues events if there is space.
     pub fn push_events(&self, queued: QueuedEvents, bytes_max: usize) -> PushResult {
         let mut channel = self.channel.lock();
-        if channel.is_closed || channel.ended.is_some() {
-            return PushResult::Behind(0);
-        }
-        if !channel.has_queue_space(bytes_max) {
+        if channel.takes_replies() && !channel.has_queue_space(bytes_max) {
             return PushResult::Full;
         }
-        let was_empty = channel.queue.is_empty();
-        let count = channel.queue.push_events(queued);
-        channel.update_meter();
-        if was_empty { PushResult::First(count) } else { PushResult::Behind(count) }
+        channel.push(queued.watch_id, false, |queue| queue.push_events(queued))
     }
 
     /// True if the meter lets the stream's watchers take `bytes` in all.
@@ -125,15 +127,21 @@ impl StreamShared {
         channel.meter.as_mut().is_none_or(|meter| meter.admits_watchers(bytes))
     }
 
-    /// True if the meter lets the hub read this many bytes of previous values.
-    pub fn admits_previous_values(&self, bytes: usize) -> bool {
-        self.channel.lock().meter.as_mut().is_none_or(|meter| meter.admits_previous_values(bytes))
+    /// True if the meter lets a large response grow by this many bytes.
+    pub fn admits_large_response(&self, bytes: usize) -> bool {
+        self.channel.lock().meter.as_mut().is_none_or(|meter| meter.admits_large_response(bytes))
     }
 
-    /// Notes the memory of the stream's watchers.
-    pub fn set_watchers_bytes(&self, bytes: usize) {
+    /// Asks for the stream to be listed when its client has read. Call it before queueing a reply for the client to read.
+    pub fn list_after_read(&self) {
+        self.channel.lock().is_blocked = true;
+    }
+
+    /// Notes the memory of the stream's watchers, and of the events that they have collected.
+    pub fn set_held_bytes(&self, watchers_bytes: usize, collected_bytes: usize) {
         let mut channel = self.channel.lock();
-        channel.watchers_bytes = bytes;
+        channel.watchers_bytes = watchers_bytes;
+        channel.collected_bytes = collected_bytes;
         channel.update_meter();
     }
 
@@ -150,17 +158,37 @@ impl StreamShared {
 impl StreamChannel {
     /// Returns true if the queue has space. If not, the stream will be listed when it has.
     pub fn has_queue_space(&mut self, bytes_max: usize) -> bool {
+        self.has_fragment_space(bytes_max.saturating_sub(self.waiting_bytes()))
+    }
+
+    /// Like [`StreamChannel::has_queue_space`], for the next fragment. The replies that wait for it do not count.
+    pub fn has_fragment_space(&mut self, bytes_max: usize) -> bool {
         let has_space = self.queue.bytes() < bytes_max
             && self.meter.as_mut().is_none_or(|meter| meter.admits_replies());
         self.is_blocked |= !has_space;
         has_space
     }
 
+    /// The bytes of events and replies that the client cannot read yet.
+    pub fn unready_bytes(&self) -> usize {
+        self.collected_bytes + self.waiting_bytes()
+    }
+
+    /// Drops all replies.
+    pub fn clear_replies(&mut self) {
+        self.queue.clear();
+        self.open_response = None;
+    }
+
     /// Reports the stream's memory to its meter.
     pub fn update_meter(&mut self) {
-        let watchers_bytes = self.watchers_bytes + self.inbox.bytes();
+        let held = Held {
+            watchers_bytes: self.watchers_bytes + self.inbox.bytes(),
+            replies_bytes: self.queue.bytes(),
+            unready_bytes: self.unready_bytes(),
+        };
         if let Some(meter) = &mut self.meter {
-            meter.update(Held { watchers_bytes, replies_bytes: self.queue.bytes() });
+            meter.update(held);
         }
     }
 
@@ -169,6 +197,40 @@ impl StreamChannel {
         let has_space_again = self.is_refusing && !self.inbox.is_full(limits);
         self.is_refusing &= !has_space_again;
         has_space_again
+    }
+
+    fn takes_replies(&self) -> bool {
+        !self.is_closed && self.ended.is_none()
+    }
+
+    fn waiting_bytes(&self) -> usize {
+        self.open_response.as_ref().map_or(0, |open| open.waiting.bytes())
+    }
+
+    /// Lets `add` put a reply for a watcher into the right queue. `add` returns the number of its events.
+    fn push(
+        &mut self,
+        watch_id: i64,
+        is_fragment: bool,
+        add: impl FnOnce(&mut Queue) -> usize,
+    ) -> PushResult {
+        if !self.takes_replies() {
+            return PushResult::Behind(0);
+        }
+        if let Some(open) = self.open_response.as_mut().filter(|open| open.watch_id != watch_id) {
+            let count = add(&mut open.waiting);
+            self.update_meter();
+            return PushResult::Behind(count);
+        }
+        let was_empty = self.queue.is_empty();
+        let count = add(&mut self.queue);
+        if is_fragment {
+            self.open_response.get_or_insert(OpenResponse { watch_id, waiting: Queue::default() });
+        } else if let Some(open) = self.open_response.take() {
+            self.queue.append(open.waiting);
+        }
+        self.update_meter();
+        if was_empty { PushResult::First(count) } else { PushResult::Behind(count) }
     }
 }
 

@@ -311,7 +311,7 @@ mod tests {
         store.publish();
 
         let view = store.reader().view();
-        let run = Run::read(&view, 2, 1 << 20).unwrap();
+        let run = Run::read(&view, Revision::new(2, 0), 1 << 20).unwrap();
         let mut encoder = Encoder::new(&run, &view);
         for prev_kv in [false, true] {
             let variant = Variant { filters: Filters::default(), prev_kv };
@@ -349,7 +349,7 @@ mod tests {
         txn.commit();
         store.publish();
         let view = store.reader().view();
-        let run = Run::read(&view, 2, 1 << 20).unwrap();
+        let run = Run::read(&view, Revision::new(2, 0), 1 << 20).unwrap();
         let mut encoder = Encoder::new(&run, &view);
         let mut chunk = |indexes: ChangeIndexes, prev_kv| {
             let variant = Variant { filters: Filters::default(), prev_kv };

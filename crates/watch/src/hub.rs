@@ -90,7 +90,10 @@ impl Hub {
         let mut stats = *self.shared.stats.lock();
         let open = self.shared.open_streams();
         stats.streams = open.len() as u64;
-        stats.pending_bytes = open.iter().map(|end| end.channel.lock().queue.bytes() as u64).sum();
+        for end in &open {
+            let channel = end.channel.lock();
+            stats.pending_bytes += (channel.queue.bytes() + channel.unready_bytes()) as u64;
+        }
         let published = self.shared.reader.revision();
         stats.lag_revisions = match stats.watchers {
             // Without watchers the hub does not follow the store, so there is no lag to report.

@@ -28,7 +28,7 @@ pub struct HubStats {
     pub watchers_bytes: u64,
     /// Total events queued so far, counted once per watcher.
     pub events_delivered: u64,
-    /// Bytes queued for clients, counted once per stream.
+    /// Bytes queued or collected for clients, counted once per stream.
     pub pending_bytes: u64,
     /// The newest revision whose changes all synced watchers have received.
     pub revision: i64,

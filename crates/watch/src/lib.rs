@@ -38,7 +38,8 @@
 //!
 //! # Invariants
 //!
-//! - A watcher's queued events are all that it wants, each once, in order, and never a part of a revision.
+//! - A watcher's queued events are all that it wants, each once and in order. The events of a revision are in one
+//!   response, and no other reply comes between the fragments of a response.
 //! - The hub's revision never decreases, not even when a snapshot is installed, and neither does any watcher's
 //!   revision.
 //! - A progress reply is sent only when all the watchers it covers are synced. It carries the hub's revision and is
@@ -46,8 +47,9 @@
 //! - A synced watcher is not cancelled when a compaction overtakes the hub: see [`kvorum_mvcc::Follower`].
 //! - A watcher that is catching up never waits for the whole scan of one that is further behind: see `backlog.rs`.
 //! - A stream's queue holds at most `queue_bytes_max` plus one response, and in addition short replies to cancel
-//!   requests, at most one per watcher. Cancel requests take effect at once, even if the client does not read.
-//! - The length of a step is limited by [`Options`], except that a revision is always sent as a whole, however large.
+//!   requests, at most one per watcher. Cancel requests take effect at once, even if the client does not read. Of a large
+//!   revision, the stream's watchers collect at most as much again.
+//! - The length of a step is limited by [`Options`], however large a revision is: see `hub_state/large_revisions.rs`.
 //!
 //! # Not done here
 //!

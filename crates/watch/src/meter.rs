@@ -15,9 +15,9 @@ pub trait Meter: Debug + Send {
     /// [`drain`](crate::Stream::drain), also if its queue is empty.
     fn admits_replies(&mut self) -> bool;
 
-    /// True if the hub may read about `bytes` of previous values for one large revision. Otherwise the watcher that wants
-    /// them is cancelled.
-    fn admits_previous_values(&mut self, bytes: usize) -> bool;
+    /// True if a response that cannot be split may grow by `bytes`. Otherwise its watcher is cancelled. This is asked only for
+    /// responses of many megabytes, each time their size doubles.
+    fn admits_large_response(&mut self, bytes: usize) -> bool;
 }
 
 /// The memory of a stream.
@@ -28,4 +28,7 @@ pub struct Held {
     pub watchers_bytes: usize,
     /// Queued replies. Other streams may share their events.
     pub replies_bytes: usize,
+    /// Events of a revision that is not complete, and replies that wait for its last fragment. The client cannot read them
+    /// yet, so [`Meter::admits_replies`] must not wait for them to go.
+    pub unready_bytes: usize,
 }

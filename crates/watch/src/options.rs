@@ -9,8 +9,9 @@ pub struct Options {
     /// ranges that are slow to search.
     pub seed: u64,
     /// Maximum bytes queued for a stream before its watchers are blocked. The last queued response may exceed it, so a
-    /// stream holds at most this much plus one response. Events shared with other streams are counted as if they were
-    /// not shared, but may keep up to four times as much memory, since events encoded together are freed together.
+    /// stream holds at most this much plus one response, and as much again while it collects a large revision. Events shared
+    /// with other streams are counted as if they were not shared, but may keep up to four times as much memory, since events
+    /// encoded together are freed together.
     pub queue_bytes_max: usize,
     /// Maximum bytes queued for all streams together. With many streams, each gets an equal share of this if that is
     /// less than `queue_bytes_max`. Pending requests have a separate limit of the same size.
@@ -19,10 +20,13 @@ pub struct Options {
     pub revisions_per_response_max: usize,
     /// Maximum size of a response that holds more than one revision.
     pub response_bytes_max: usize,
-    /// Approximate bytes of changes read by one step. Exceeded only by a single larger revision.
+    /// Maximum size of the events of one revision for a watcher that does not allow fragments. Beyond it, the watcher is
+    /// cancelled.
+    pub revision_bytes_max: usize,
+    /// Approximate bytes of changes in one run. A single revision may have four times as much; a larger one is read in parts.
     pub step_bytes_max: usize,
     /// Approximate number of matches between changes and ranges in one step: 2,000 ranges that all hold the same 100
-    /// changes are 200,000 matches. Exceeded only by a single revision with more.
+    /// changes are 200,000 matches. A single revision may have four times as many; one with more is read in parts.
     pub step_matches_max: usize,
     /// Maximum number of requests answered in one step.
     pub step_requests_max: usize,
@@ -58,6 +62,7 @@ impl Default for Options {
             queues_bytes_max: 1 << 30,
             revisions_per_response_max: 1000,
             response_bytes_max: 512 << 10,
+            revision_bytes_max: 1 << 30,
             step_bytes_max: 256 << 10,
             step_matches_max: 256 << 10,
             step_requests_max: 256,

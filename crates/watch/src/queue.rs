@@ -23,7 +23,7 @@ use crate::run::{Chunk, RevisionEnd};
 const ENTRY_BYTES: usize = 64;
 
 /// Size counted for every reply in addition to its events.
-const REPLY_BYTES: usize = 128;
+pub(crate) const REPLY_BYTES: usize = 128;
 
 /// Replies in the making, in order.
 ///
@@ -126,6 +126,12 @@ impl Queue {
     fn add(&mut self, entry: Entry) {
         self.bytes += entry.weight();
         self.entries.push_back(entry);
+    }
+
+    /// Adds all entries of another queue.
+    pub fn append(&mut self, mut other: Queue) {
+        self.bytes += other.bytes;
+        self.entries.append(&mut other.entries);
     }
 
     /// Drops everything.

@@ -1,7 +1,7 @@
 //! A run of changes, and the events in it for the watchers of a range.
 //!
-//! A run holds whole revisions. The watchers of a range receive a [`Chunk`]: the encoded events of the run in that
-//! range, built once and shared by all of them.
+//! A run holds whole revisions, or a **part** of one revision that is too large to be read at once. The watchers of a range
+//! receive a [`Chunk`]: the encoded events of the run in that range, built once and shared by all of them.
 
 use std::ops::Range;
 
@@ -11,60 +11,86 @@ use kvorum_types::Revision;
 
 use crate::request::Filters;
 
-/// The changes of consecutive revisions, each of them complete.
+/// A single revision may exceed the limits of a step by this factor. A larger one is read in parts.
+pub(crate) const WHOLE_REVISION_FACTOR: usize = 4;
+
+/// The changes of consecutive revisions, each of them complete, or a part of one revision.
 ///
-/// - The changes ascend by revision, and none is after `last`.
+/// - The changes ascend by revision, from `from` up to [`Run::end`].
+/// - A part has only changes of the main revision of `from`.
 #[derive(Debug)]
 pub(crate) struct Run {
     pub changes: Vec<Change>,
-    /// The last revision covered by the run.
+    pub from: Revision,
+    /// The last revision that is complete after the run.
     pub last: i64,
+    /// The sub revision at which the revision after `last` continues; 0 if the run has nothing of it.
+    pub end_sub: i64,
 }
 
 impl Run {
-    fn new(changes: Vec<Change>, from: i64, last: i64) -> Run {
+    /// The run of those changes that are before `end`.
+    fn new(mut changes: Vec<Change>, from: Revision, end: Revision) -> Run {
+        changes.truncate(changes.partition_point(|change| change.revision < end));
         let revisions = || changes.iter().map(|change| change.revision);
         debug_assert!(
-            revisions().is_sorted_by(|one, next| one < next)
-                && revisions().all(|revision| (from..=last).contains(&revision.main)),
-            "the run from {from} to {last} holds {:?}",
+            from < end
+                && revisions().is_sorted_by(|one, next| one < next)
+                && revisions().all(|revision| from <= revision),
+            "the run from {from} to {end} holds {:?}",
             revisions().collect::<Vec<_>>()
         );
-        Run { changes, last }
+        Run { changes, from, last: end.main - 1, end_sub: end.sub }
     }
 
-    /// Reads about `bytes_max` bytes of changes from revision `from` on, but at least one revision.
-    pub fn read(view: &View, from: i64, bytes_max: usize) -> Result<Run, ReadError> {
-        let mut read = view.changes(Revision::new(from, 0), bytes_max)?;
+    /// The run that ends at the first unread change `next`, or with the revision of `from` if that is earlier.
+    fn within_revision(changes: Vec<Change>, from: Revision, next: Option<Revision>) -> Run {
+        let end = next.filter(|next| next.main == from.main);
+        Run::new(changes, from, end.unwrap_or(Revision::new(from.main + 1, 0)))
+    }
+
+    /// Reads about `bytes_max` bytes of changes from `from` on, or a single revision of up to [`WHOLE_REVISION_FACTOR`] times
+    /// as much.
+    pub fn read(view: &View, from: Revision, bytes_max: usize) -> Result<Run, ReadError> {
+        let mut read = view.changes(from, bytes_max)?;
         let mut changes = std::mem::take(&mut read.changes);
+        if from.sub > 0 {
+            return Ok(Run::within_revision(changes, from, read.next));
+        }
         loop {
-            let Some(next) = read.next else { return Ok(Run::new(changes, from, view.revision())) };
-            let is_cut = changes.last().is_some_and(|last| last.revision.main == next.main);
-            let has_whole = changes.first().is_some_and(|first| first.revision.main < next.main);
-            if !is_cut || has_whole {
+            let next = read.next.unwrap_or(Revision::new(view.revision() + 1, 0));
+            if from.main < next.main {
                 // An incomplete revision is left for the next run.
-                changes.truncate(changes.partition_point(|c| c.revision.main < next.main));
-                return Ok(Run::new(changes, from, next.main - 1));
+                return Ok(Run::new(changes, from, Revision::new(next.main, 0)));
+            }
+            if bytes_of(&changes) >= bytes_max.saturating_mul(WHOLE_REVISION_FACTOR) {
+                return Ok(Run::new(changes, from, next));
             }
             read = view.changes(next, bytes_max)?;
             changes.append(&mut read.changes);
         }
     }
 
-    /// Reads the one revision `main` without its damaged records, and returns those too. A record whose key the store has
-    /// not found out yet is the last one that is looked at, since it concerns every watcher.
+    /// Reads on in the one revision of `from` without its damaged records, and returns those too. A record whose key the store
+    /// has not found out yet is the last one that is looked at, since it concerns every watcher.
     pub fn read_around(
         view: &View,
-        main: i64,
+        from: Revision,
+        bytes_max: usize,
         store: &StoreReader,
     ) -> Result<(Run, Vec<MissingRecord>), ReadError> {
+        let main = from.main;
         let mut changes = Vec::new();
         let mut missing = Vec::new();
-        let mut next = Some(Revision::new(main, 0));
-        while let Some(from) = next.filter(|next| next.main == main) {
-            next = match view.changes(from, 1) {
-                Ok(read) => {
-                    changes.extend(read.changes.into_iter().filter(|it| it.revision.main == main));
+        let mut bytes = 0;
+        let mut next = Some(from);
+        while bytes < bytes_max.saturating_mul(WHOLE_REVISION_FACTOR)
+            && let Some(at) = next.filter(|next| next.main == main)
+        {
+            next = match view.changes(at, 1) {
+                Ok(mut read) => {
+                    bytes += bytes_of(&read.changes);
+                    changes.append(&mut read.changes);
                     read.next
                 }
                 Err(ReadError::Damaged { revision }) if revision.main > main => None,
@@ -73,6 +99,7 @@ impl Run {
                         DamageStatus::Missing(record) => record,
                         _ => MissingRecord { revision, key: Bytes::new() },
                     };
+                    bytes += record.key.len();
                     let has_key = !record.key.is_empty();
                     missing.push(record);
                     has_key.then_some(Revision::new(main, revision.sub + 1))
@@ -80,12 +107,27 @@ impl Run {
                 Err(error) => return Err(error),
             };
         }
-        Ok((Run::new(changes, main, main), missing))
+        Ok((Run::within_revision(changes, from, next), missing))
     }
 
     /// The position at which the next run begins.
     pub fn end(&self) -> Revision {
-        Revision::new(self.last + 1, 0)
+        Revision::new(self.last + 1, self.end_sub)
+    }
+
+    /// True if the run is a part of a revision.
+    pub fn is_part(&self) -> bool {
+        self.from.sub > 0 || self.end_sub > 0
+    }
+
+    /// True if the run is the last part of a revision.
+    pub fn is_last_part(&self) -> bool {
+        self.from.sub > 0 && self.end_sub == 0
+    }
+
+    /// True if the run has the next changes for a watcher at this position. A watcher cannot enter a revision in its middle.
+    pub fn continues(&self, position: Revision) -> bool {
+        position == self.from || (!self.is_part() && position.sub == 0 && position < self.end())
     }
 
     /// The size of the records of the changes.
@@ -93,17 +135,13 @@ impl Run {
         bytes_of(&self.changes)
     }
 
-    /// Removes the revision that begins at `place`, and everything after it, for the next run.
+    /// Leaves the change at `place`, which is not the first, and everything after it for the next run. Only the run's first
+    /// revision is split: a later one is left as a whole.
     pub fn cut(&mut self, place: u32) {
-        if let Some(first) = self.changes.get(place as usize) {
-            self.last = first.revision.main - 1;
-            self.changes.truncate(place as usize);
-            debug_assert!(
-                self.changes.last().is_some_and(|kept| kept.revision.main <= self.last),
-                "a cut at change {place} splits revision {} or leaves nothing",
-                self.last + 1
-            );
-        }
+        let Some(&Change { revision, .. }) = self.changes.get(place as usize) else { return };
+        let sub = if revision.main == self.from.main { revision.sub } else { 0 };
+        let changes = std::mem::take(&mut self.changes);
+        *self = Run::new(changes, self.from, Revision::new(revision.main, sub));
     }
 }
 
@@ -213,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_holds_whole_revisions_only() {
+    fn a_run_holds_whole_revisions_or_a_part_of_a_large_one() {
         let Opened { mut store, maintainer: _maintainer, .. } = store();
         for size in [1, 40, 2, 1] {
             let mut txn = store.begin();
@@ -225,15 +263,22 @@ mod tests {
         store.publish();
         let view = store.reader().view();
         let mains = |from, bytes_max| {
-            let run = Run::read(&view, from, bytes_max).unwrap();
+            let run = Run::read(&view, Revision::new(from, 0), bytes_max).unwrap();
             let mains: Vec<i64> = run.changes.iter().map(|change| change.revision.main).collect();
             (mains, run.last)
         };
         assert_eq!(mains(2, 1), (vec![2], 2));
         assert_eq!(mains(2, 300), (vec![2], 2), "what is cut is left for the next run");
-        assert_eq!(mains(3, 1), (vec![3; 40], 3), "a large revision is read to its end");
+        assert_eq!(mains(3, 1200).0[..40], [3; 40], "a revision of four steps is read to its end");
         assert_eq!(mains(4, 150), (vec![4; 2], 4));
         assert_eq!(mains(4, 1 << 20), (vec![4, 4, 5], 5));
-        assert_eq!(mains(6, 1 << 20), (vec![], 5));
+        let (mut from, mut counts) = (Revision::new(3, 0), Vec::new());
+        while from.main == 3 {
+            let part = Run::read(&view, from, 650).unwrap();
+            assert!(part.is_part());
+            counts.push(part.changes.len());
+            from = part.end();
+        }
+        assert_eq!((counts, from), (vec![24, 6, 6, 4], Revision::new(4, 0)));
     }
 }

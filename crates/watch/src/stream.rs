@@ -107,7 +107,7 @@ impl Stream {
             return;
         }
         channel.inbox.clear();
-        channel.queue.clear();
+        channel.clear_replies();
         channel.update_meter();
         drop(channel);
         self.hub.close(&self.end);

@@ -21,14 +21,16 @@ const KEPT_ID_BYTES: usize = 24;
 ///
 /// - Everything it wants below `next_revision` has been queued.
 /// - When synced, everything up to the hub's revision has been queued, whatever `next_revision` is.
-/// - When catching up, `next_revision` is at most the hub's revision.
-/// - `next_revision` never decreases.
+/// - When synced, `next_sub` is 0.
+/// - Its position never decreases.
 #[derive(Debug)]
 pub(crate) struct Watcher {
     pub stream: u32,
     pub range: u32,
     pub watch_id: i64,
     pub next_revision: i64,
+    /// The sub revision at which it continues in a large revision. What it wants before that is collected or queued.
+    pub next_sub: i64,
     /// No progress is reported before the hub reaches this revision: the start revision, or for "from now" the revision
     /// that was current at creation.
     pub progress_revision: i64,
@@ -43,7 +45,13 @@ pub(crate) struct Watcher {
 impl Watcher {
     /// The next change that the watcher needs, unless it is synced.
     pub fn position(&self) -> Revision {
-        Revision::new(self.next_revision, 0)
+        Revision::new(self.next_revision, self.next_sub)
+    }
+
+    /// Sets the position. The watcher must have left its state.
+    pub fn move_to(&mut self, position: Revision) {
+        self.next_revision = position.main;
+        self.next_sub = position.sub;
     }
 
     /// Approximate memory used by a watcher of `range`.
@@ -65,7 +73,7 @@ pub(crate) enum State {
     CatchingUp,
     /// Receives the keys that existed when it was created.
     Listing,
-    /// The stream's queue is full. Nothing is read for this watcher until there is space.
+    /// The stream's queue is full, or the watcher needs the turn for a large response. Nothing is read for it meanwhile.
     Blocked,
     /// Needs a damaged record, and tries again after a pause.
     Parked,
@@ -110,6 +118,10 @@ pub(crate) struct StreamState {
     pub is_round_paused: bool,
     /// Memory used by its watchers.
     pub watchers_bytes: usize,
+    /// The size of the events that its watchers have collected of large revisions.
+    pub collected_bytes: usize,
+    /// The one watcher that may collect more than the queue holds, or send fragments. It has collected some events.
+    pub large_watcher: Option<u32>,
     pub is_closing: bool,
 }
 
@@ -139,6 +151,8 @@ impl StreamState {
             round: None,
             is_round_paused: false,
             watchers_bytes: 0,
+            collected_bytes: 0,
+            large_watcher: None,
             is_closing: false,
         }
     }
@@ -174,7 +188,8 @@ impl StreamState {
             && self.early.is_empty()
             && self.progress.is_empty()
             && self.progress_due.is_none()
-            && (self.unsynced_count, self.watchers_bytes) == (0, 0)
+            && self.large_watcher.is_none()
+            && (self.unsynced_count, self.watchers_bytes, self.collected_bytes) == (0, 0, 0)
     }
 
     /// The memory of the watchers, and of the ids that are kept.
@@ -182,9 +197,9 @@ impl StreamState {
         self.watchers_bytes + self.ended.len() * KEPT_ID_BYTES
     }
 
-    /// Reports that to the stream's meter.
+    /// Reports that, and the collected events, to the stream's meter.
     pub fn update_meter(&self) {
-        self.end.set_watchers_bytes(self.held_bytes());
+        self.end.set_held_bytes(self.held_bytes(), self.collected_bytes);
     }
 
     /// Returns a free watch id. Ids only increase, so that an id is not soon reused for another watcher.

@@ -22,7 +22,6 @@ impl HubState {
         let view = self.shared.reader.view();
         let Some(turn) = self.catching_up.next_turn(view.revision()) else { return Ok(false) };
         let (from, _) = turn.first;
-        debug_assert!(from.main <= self.revision, "{turn:?} catches up with {}", self.revision);
         if from.main < view.compact_revision() {
             self.cancel_all_before(view.compact_revision());
             return Ok(true);
@@ -37,12 +36,13 @@ impl HubState {
         let read_bytes = run.bytes() + self.options().step_bytes_max.div_ceil(TINY_RUNS_PER_STEP);
         let reached = self.catching_up.reached(turn, run.end());
         let reached = reached.take(self.options().catch_up_watchers_max);
-        let mut group: Vec<u32> = reached.map(|(_, number)| number).collect();
+        let served = reached.filter(|(position, _)| run.continues(*position));
+        let mut group: Vec<u32> = served.map(|(_, number)| number).collect();
         group.retain(|number| !self.park_if_affected(*number, &missing));
         let mut matches = self.by_range(&group);
         let cost = read_bytes as u64 + self.match_given(&mut run, &view, &mut matches);
         // Watchers that begin after a cut are not sent anything from this run.
-        group.retain(|number| self.watcher(*number).position() < run.end());
+        group.retain(|number| run.continues(self.watcher(*number).position()));
         // Watchers that receive the newest changes also get the current revision in the response, as in etcd.
         let revision = if run.last == view.revision() { run.last } else { 0 };
         let refused = BTreeMap::from_iter(self.deliver(&run, &view, &matches, revision)?);
@@ -59,9 +59,10 @@ impl HubState {
         view: &View,
         from: Revision,
     ) -> Result<(Run, Vec<MissingRecord>), ReadError> {
-        match Run::read(view, from.main, self.options().step_bytes_max) {
+        let bytes_max = self.options().step_bytes_max;
+        match Run::read(view, from, bytes_max) {
             Err(ReadError::Damaged { .. }) => {
-                Run::read_around(view, from.main, &self.shared.reader)
+                Run::read_around(view, from, bytes_max, &self.shared.reader)
             }
             read => read.map(|run| (run, Vec::new())),
         }
@@ -84,8 +85,11 @@ impl HubState {
         if let Some(refusal) = refusal {
             return self.hold_back(number, refusal);
         }
+        if run.is_last_part() {
+            self.send_collected(number, run.last);
+        }
         let watcher = self.watcher_mut(number);
-        watcher.next_revision = run.last + 1;
+        watcher.move_to(run.end());
         let slot = watcher.stream;
         let stream = self.stream_mut(slot);
         stream.caught_up_to = stream.caught_up_to.max(run.last);

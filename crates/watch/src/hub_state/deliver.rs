@@ -15,14 +15,11 @@ use crate::hub_state::HubState;
 use crate::queue::QueuedEvents;
 use crate::ranges::{Ranges, UNMATCHED};
 use crate::reply::Reply;
-use crate::run::{ChangeIndexes, Chunk, Run, Variant};
+use crate::run::{ChangeIndexes, Chunk, Run, Variant, WHOLE_REVISION_FACTOR};
 use crate::watcher::Watcher;
 
-/// A run is cut after the revision with which its previous values reach this size. Small changes may replace large values.
+/// A run is cut when its previous values reach this size. Small changes may replace large values.
 const PREVIOUS_BYTES_MAX: u64 = 4 << 20;
-
-/// The reason for cancelling a watcher. etcd has no such limit.
-const TOO_LARGE_REVISION: &str = "the previous values of one revision take too much memory";
 
 /// A range that holds changes of a run.
 #[derive(Debug, Default)]
@@ -32,20 +29,25 @@ pub(super) struct Match {
     pub watchers: Vec<u32>,
     /// The indexes of these changes in the run.
     pub changes: ChangeIndexes,
-    /// The estimated size of their previous values, if any watcher of the hub wants those.
-    pub previous_bytes: u64,
 }
 
-/// A watcher that was not sent its events.
+/// A watcher that cannot go on for now.
 pub(super) type Refused = (u32, Refusal);
 
-/// The reason why a watcher was not sent its events.
+/// The reason why a watcher cannot go on.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Refusal {
-    /// The first revision that was not sent.
-    next_revision: i64,
-    /// The damaged record that it needs. `None` if its queue was full.
+    /// The position at which it continues.
+    next: Revision,
+    /// The damaged record that it needs. `None` if it waits for its client.
     damaged: Option<Revision>,
+}
+
+impl Refusal {
+    /// The refusal of a watcher that waits for its client, and then continues at `next`.
+    pub fn blocked(next: Revision) -> Refusal {
+        Refusal { next, damaged: None }
+    }
 }
 
 /// The chunk of each variant: `None` if not built yet, `Some(None)` if it has no events.
@@ -56,20 +58,14 @@ impl HubState {
     /// the ranges, and the caller must put them back. A run with too many matches is cut.
     pub(super) fn match_synced(&mut self, run: &mut Run, view: &View) -> Vec<Match> {
         let mut matches = Vec::new();
-        self.match_places(run, view, |ranges, (place, previous_bytes), range| {
+        self.match_places(run, view, |ranges, place, range| {
             let entry = ranges.entry_mut(range);
-            if entry.matched == UNMATCHED {
-                if entry.synced.is_empty() {
-                    return;
-                }
+            if entry.matched == UNMATCHED && !entry.synced.is_empty() {
                 entry.matched = matches.len() as u32;
                 let watchers = std::mem::take(&mut entry.synced);
                 matches.push(Match { range, watchers, ..Match::default() });
             }
-            if let Some(matched) = matches.get_mut(entry.matched as usize) {
-                matched.changes.push(place);
-                matched.previous_bytes += previous_bytes;
-            }
+            matches.get_mut(entry.matched as usize).map(|it| it.changes.push(place)).is_some()
         });
         self.forget_matched(&matches);
         matches
@@ -81,53 +77,52 @@ impl HubState {
         for (place, matched) in (0..).zip(&*matches) {
             self.ranges.entry_mut(matched.range).matched = place;
         }
-        self.match_places(run, view, |ranges, (place, previous_bytes), range| {
+        let previous_bytes = self.match_places(run, view, |ranges, place, range| {
             let matched = ranges.entry(range).matched as usize;
-            if let Some(matched) = matches.get_mut(matched) {
-                matched.changes.push(place);
-                matched.previous_bytes += previous_bytes;
-            }
+            matches.get_mut(matched).map(|it| it.changes.push(place)).is_some()
         });
         self.forget_matched(matches);
-        matches.iter().map(|matched| matched.previous_bytes).max().unwrap_or(0)
+        previous_bytes
     }
 
-    /// Calls `visit` with the index of each change, the size of its previous value, and every range that holds it. When the
-    /// limit of matches or previous values is reached, the run is cut there, but after at least one revision.
+    /// Calls `visit` with the index of each change and every range that holds it. `visit` returns true if the change is to be
+    /// sent. When the limit of matches or previous values is reached, the run is cut, and some of the visited indexes may be
+    /// beyond its end. Returns the estimated size of the previous values.
     fn match_places(
         &mut self,
         run: &mut Run,
         view: &View,
-        mut visit: impl FnMut(&mut Ranges, (u32, u64), u32),
-    ) {
+        mut visit: impl FnMut(&mut Ranges, u32, u32) -> bool,
+    ) -> u64 {
         let matches_max = self.options().step_matches_max;
         let mut count = 0;
         let mut last = None;
         let mut found = Vec::new();
         let mut cut = None;
-        let mut all_previous_bytes = 0;
+        let mut previous_bytes = 0;
         for (place, change) in (0..).zip(&run.changes) {
-            let main = Some(change.revision.main);
-            let is_full = count >= matches_max || all_previous_bytes >= PREVIOUS_BYTES_MAX;
-            if is_full && last.is_some() && last != main {
+            let main = change.revision.main;
+            let factor = if last.replace(main) == Some(main) { WHOLE_REVISION_FACTOR } else { 1 };
+            let is_full =
+                count >= matches_max.saturating_mul(factor) || previous_bytes >= PREVIOUS_BYTES_MAX;
+            if is_full && place > 0 {
                 cut = Some(place);
                 break;
             }
-            last = main;
             self.ranges.find_holding(change.record.key(), &mut found);
             count += found.len();
-            let previous_bytes = match self.prev_kv_count > 0 && !found.is_empty() {
-                true => view.estimated_record_bytes(change.record.key(), change.revision.main - 1),
-                false => 0,
-            };
-            all_previous_bytes += previous_bytes;
-            found
-                .drain(..)
-                .for_each(|range| visit(&mut self.ranges, (place, previous_bytes), range));
+            let mut is_sent = false;
+            for range in found.drain(..) {
+                is_sent |= visit(&mut self.ranges, place, range);
+            }
+            if is_sent && self.prev_kv_count > 0 {
+                previous_bytes += view.estimated_record_bytes(change.record.key(), main - 1);
+            }
         }
         if let Some(place) = cut {
             run.cut(place);
         }
+        previous_bytes
     }
 
     fn forget_matched(&mut self, matches: &[Match]) {
@@ -149,6 +144,7 @@ impl HubState {
         let mut refused = Vec::new();
         let mut chunks = Chunks::default();
         let mut last: Option<&Match> = None;
+        let mut admitted_bytes = 0;
         for matched in matches {
             // Consecutive ranges with the same changes share their chunks.
             if last.replace(matched).is_none_or(|last| last.changes != matched.changes) {
@@ -157,44 +153,35 @@ impl HubState {
             for &number in &matched.watchers {
                 let variant = self.watcher(number).variant;
                 let slot = &mut chunks[variant.number()];
-                if slot.is_none()
-                    && variant.prev_kv
-                    && !self.admits_previous_values(number, matched)
-                {
-                    self.to_cancel.push((number, TOO_LARGE_REVISION.into()));
-                } else if slot.is_none() {
+                if slot.is_none() {
                     *slot = Some(encoder.chunk(&matched.changes, variant)?.map(Arc::new));
                 }
                 let Some(Some(chunk)) = slot else { continue };
                 let from = self.watcher(number).next_revision;
                 refused.extend(match encoder.first_damaged(&matched.changes, variant, from) {
+                    None if run.is_part() => self.collect(number, chunk, run, &mut admitted_bytes),
                     None => self.send_events(number, chunk, revision),
-                    damaged => chunk
-                        .revision_ends
-                        .get(chunk.place_of(from))
-                        .map(|first| (number, Refusal { next_revision: first.revision, damaged })),
+                    damaged => chunk.revision_ends.get(chunk.place_of(from)).map(|first| {
+                        let next = Revision::new(first.revision, run.from.sub);
+                        (number, Refusal { next, damaged })
+                    }),
                 });
             }
         }
         Ok(refused)
     }
 
-    fn admits_previous_values(&mut self, number: u32, matched: &Match) -> bool {
-        let bytes = usize::try_from(matched.previous_bytes).unwrap_or(usize::MAX);
-        matched.previous_bytes <= 2 * PREVIOUS_BYTES_MAX
-            || self.stream_mut(self.watcher(number).stream).end.admits_previous_values(bytes)
-    }
-
     /// Blocks or parks a watcher, which must have left its old state.
     pub(super) fn hold_back(&mut self, number: u32, refusal: Refusal) {
+        self.watcher_mut(number).next_sub = refusal.next.sub;
         let Some(damaged) = refusal.damaged else {
-            return self.block(number, refusal.next_revision);
+            return self.block(number, refusal.next.main);
         };
-        self.watcher_mut(number).next_revision = refusal.next_revision;
+        self.watcher_mut(number).next_revision = refusal.next.main;
         self.park(number, damaged);
     }
 
-    /// Cancels the watchers that cannot get a revision: its previous values were refused, or a record is lost.
+    /// Cancels the watchers that cannot get a revision: it is too large for them, or a record is lost.
     pub(super) fn cancel_noted(&mut self) {
         for (number, cancel_reason) in std::mem::take(&mut self.to_cancel) {
             let &Watcher { stream, watch_id, .. } = self.watcher(number);
@@ -231,7 +218,7 @@ impl HubState {
         };
         let pushed = self.streams.get(stream)?.end.push_events(queued, queue_bytes_max);
         if pushed == PushResult::Full {
-            return Some((number, Refusal { next_revision: first, damaged: None }));
+            return Some((number, Refusal::blocked(Revision::new(first, 0))));
         }
         watcher.had_events = true;
         self.handle_pushed(stream, pushed);

@@ -6,8 +6,8 @@
 //! | part | does | limited by |
 //! |---|---|---|
 //! | requests | answers the requests of streams, removes closed streams | `step_requests_max` |
-//! | newest | sends published changes to synced watchers | `step_bytes_max` and `step_matches_max`, or one revision |
-//! | catch-up | sends past changes to some watchers | the same, and `catch_up_watchers_max` |
+//! | newest | sends published changes to synced watchers | `step_bytes_max` and `step_matches_max`; 16 runs if nobody watches them |
+//! | catch-up | sends past changes to some watchers | one such run, and `catch_up_watchers_max` |
 //! | listing | sends one watcher a page of its initial keys | about `step_bytes_max`, or a few larger records |
 //! | progress | answers progress requests, and notifies some watchers that are due | `step_progress_max` |
 //!
@@ -16,6 +16,7 @@
 
 mod catch_up;
 mod deliver;
+mod large_revisions;
 mod listing;
 mod newest;
 mod parking;
@@ -28,6 +29,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_mvcc::{FileError, Follower, ReadError};
+use kvorum_types::Revision;
 
 use self::parking::Parking;
 pub use self::parking::RepairCheck;
@@ -36,7 +38,7 @@ use crate::channel::{PushResult, StreamShared};
 use crate::hub_shared::{HubStats, Shared};
 use crate::options::Options;
 use crate::ranges::Ranges;
-use crate::reply::Reply;
+use crate::reply::{Events, Reply};
 use crate::slab::Slab;
 use crate::watcher::{Listing, State, StreamState, Watcher};
 
@@ -65,6 +67,10 @@ pub(crate) struct HubState {
     is_resting: bool,
     now: Duration,
     revision: i64,
+    /// The sub revision at which the hub continues in the revision after `revision`; 0 unless that is read in parts.
+    next_sub: i64,
+    /// The events that watchers have collected of the large revision that they are in. None of these is empty.
+    collected: BTreeMap<u32, Events>,
     ranges: Ranges,
     watchers: Slab<Watcher>,
     streams: Slab<StreamState>,
@@ -102,6 +108,8 @@ impl HubState {
         follower.pause();
         HubState {
             revision: shared.reader.revision(),
+            next_sub: 0,
+            collected: BTreeMap::new(),
             ranges: Ranges::new(shared.options.seed),
             shared,
             follower,
@@ -191,6 +199,17 @@ impl HubState {
         &self.shared.options
     }
 
+    /// The next change for synced watchers.
+    fn position(&self) -> Revision {
+        Revision::new(self.revision + 1, self.next_sub)
+    }
+
+    /// Skips the published changes. No synced watcher may need them.
+    fn skip_published(&mut self) {
+        self.revision = self.revision.max(self.shared.reader.revision());
+        self.next_sub = 0;
+    }
+
     fn watcher(&self, number: u32) -> &Watcher {
         self.watchers.get(number).expect("lists hold only watchers that are there")
     }
@@ -269,7 +288,8 @@ impl HubState {
 
     /// Continues a watcher, which must have left its old state, from its next revision.
     fn resume_watcher(&mut self, number: u32) {
-        let is_synced = self.watcher(number).next_revision > self.revision;
+        let position = self.watcher(number).position();
+        let is_synced = position.sub == 0 && position >= self.position();
         self.enter(number, if is_synced { State::Synced { place: 0 } } else { State::CatchingUp });
     }
 
@@ -294,6 +314,7 @@ impl HubState {
     fn remove(&mut self, number: u32) {
         self.leave(number);
         self.listings.remove(&number);
+        self.take_collected(number);
         let Some(watcher) = self.watchers.remove(number) else { return };
         self.prev_kv_count -= usize::from(watcher.variant.prev_kv);
         let Watcher { watch_id, stream: slot, progress_revision, wants_progress, range, .. } =

@@ -37,6 +37,7 @@ impl HubState {
         {
             // A stream without requests counts as well, since it may have watchers to unblock.
             left = left.saturating_sub(1 + self.serve_stream(&end, left));
+            self.continue_fragments(end.slot());
         }
         !self.listed.is_empty()
     }
@@ -105,8 +106,12 @@ impl HubState {
         end.slot()
     }
 
-    /// Continues all blocked watchers of a stream whose queue has space again.
+    /// Continues all blocked watchers of a stream whose queue has space again. While the stream has a large response, they
+    /// wait for its end.
     fn unblock(&mut self, slot: u32) {
+        if self.stream_mut(slot).large_watcher.is_some() {
+            return;
+        }
         let blocked = std::mem::take(&mut self.stream_mut(slot).blocked);
         for number in blocked {
             self.continue_watcher(number);
@@ -204,6 +209,7 @@ impl HubState {
             range: self.ranges.acquire(range),
             watch_id,
             next_revision: start,
+            next_sub: 0,
             progress_revision,
             state: State::Listing,
             variant: Variant { filters: create.filters, prev_kv: create.prev_kv },
@@ -255,7 +261,7 @@ impl HubState {
             self.follower.resume();
         }
         if self.synced_count == 0 {
-            self.revision = self.revision.max(self.shared.reader.revision());
+            self.skip_published();
         }
     }
 

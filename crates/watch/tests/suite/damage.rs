@@ -30,11 +30,15 @@ struct Damaged {
 impl Damaged {
     /// A store with `a` at revision 2, `a`, `b` and `c` at 3, and `c` at 4.
     fn new() -> Damaged {
+        Damaged::with(Options::default())
+    }
+
+    fn with(hub_options: Options) -> Damaged {
         let disk = FaultyDisk::new();
         let options = kvorum_mvcc::Config { block_cache_bytes: 0, ..small_blocks() };
         let directory = SegmentDirectory::open(Arc::new(disk.clone()), "/".as_ref(), options);
         let Opened { store, maintainer, .. } = create(&directory.unwrap());
-        let (hub, reader) = (Hub::new(store.reader(), Options::default()), store.reader());
+        let (hub, reader) = (Hub::new(store.reader(), hub_options), store.reader());
         let is_lost = Arc::new(AtomicBool::new(false));
         let lost = is_lost.clone();
         hub.set_repair_check(Box::new(move |revision| match reader.damage_at(revision) {
@@ -108,8 +112,9 @@ impl Damaged {
 
 #[test]
 fn a_watcher_waits_before_a_damaged_change_and_those_of_other_keys_pass_it() {
-    for is_lost in [false, true] {
-        let mut damaged = Damaged::new();
+    // With the small steps, each change is a part of its revision.
+    for (is_lost, step_bytes_max) in [(false, 1000), (true, 1000), (false, 1), (true, 1)] {
+        let mut damaged = Damaged::with(Options { step_bytes_max, ..Options::default() });
         let (all, other) = (damaged.open(from(2, watch_all())), damaged.open(from(2, watch("c"))));
         assert_eq!(damaged.heard(&all), ["a2"]);
         assert_eq!(damaged.heard(&other), ["c3", "c4"]);

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use crate::support::{ALL, Bench, from, watch, watch_all};
+use crate::support::{ALL, Bench, TOO_LARGE, from, watch, watch_all};
 use bytes::Bytes;
 use kvorum_watch::{Create, Ended, Held, Meter, Options, Reply, Step, TooManyStreams};
 
@@ -170,7 +170,7 @@ impl Meter for SharedMeter {
         !self.0.lock().unwrap().1
     }
 
-    fn admits_previous_values(&mut self, _: usize) -> bool {
+    fn admits_large_response(&mut self, _: usize) -> bool {
         false
     }
 }
@@ -192,14 +192,14 @@ fn previous_values_are_read_in_steps_and_a_revision_with_too_many_cancels_its_wa
     let (mut counts, mut reasons) = ([0; 2], Vec::new());
     for _ in 0..100 {
         bench.hub.step(bench.now);
-        assert!(bench.hub.stats().pending_bytes < 6 << 20);
+        assert!(bench.hub.stats().pending_bytes < 9 << 20);
         for reply in stream.drain(ALL) {
             counts[reply.watch_id as usize] += reply.events.len();
             reasons.extend(reply.canceled.then_some((reply.watch_id, reply.cancel_reason)));
         }
     }
     assert_eq!(counts, [12, 24]);
-    assert_eq!(reasons, [(0, "the previous values of one revision take too much memory".into())]);
+    assert_eq!(reasons, [(0, TOO_LARGE.into())]);
 }
 
 #[test]
@@ -546,11 +546,13 @@ fn a_run_is_cut_when_its_changes_match_very_many_ranges() {
         told += more;
     }
     assert_eq!(told, (22 + 14) * RANGES);
-    // A single revision is sent whole, even beyond the limit.
+    // A single revision with far more matches is read in parts, and still sent whole.
     let keys: Vec<String> = (0..50).map(|number| format!("key{number:02}")).collect();
     let changes: Vec<_> = keys.iter().map(|key| (key.as_str(), Some("v"))).collect();
     bench.commit(&changes);
     bench.publish();
     bench.hub.step(bench.now);
-    assert_eq!(count(client.stream.drain(ALL)), 50 * 3 * RANGES);
+    assert!(client.stream.drain(ALL).is_empty());
+    let counts: Vec<usize> = bench.hear(&client).iter().map(|reply| reply.events.len()).collect();
+    assert_eq!(counts, [50; 3 * RANGES]);
 }

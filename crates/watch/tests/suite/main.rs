@@ -2,6 +2,7 @@
 
 mod damage;
 mod fairness;
+mod large_revisions;
 mod limits;
 mod model;
 mod regressions;

@@ -47,6 +47,18 @@ fn every_watcher_receives_exactly_its_events_with_default_limits() {
     }
 }
 
+#[test]
+fn every_watcher_receives_exactly_its_events_when_most_revisions_are_read_in_parts() {
+    let mut fragment_count = 0;
+    for seed in 2000..2150 {
+        let options =
+            Options { step_bytes_max: 5, queue_bytes_max: 400, fragment_bytes: 200, ..tiny() };
+        let told = std::panic::catch_unwind(|| run(options, seed, 700));
+        fragment_count += told.unwrap_or_else(|_| panic!("seed {seed}")).fragments;
+    }
+    assert!(fragment_count > 500, "{fragment_count} fragments");
+}
+
 /// A place to replay a seed that failed.
 #[test]
 fn a_seed_to_look_into() {

@@ -220,6 +220,7 @@ impl Charge {
             Use::Buffer | Use::Lasting => [Some(&sums.fresh_bytes), None],
             Use::Response => [Some(&sums.fresh_bytes), Some(&account.holder.response_bytes)],
             Use::Events => [Some(&sums.event_bytes), Some(&account.holder.event_bytes)],
+            Use::UnreadyEvents => [None, None],
         };
         for sum in [&sums.held_bytes, &account.holder.held_bytes]
             .into_iter()

@@ -41,6 +41,8 @@ pub(crate) enum Use {
     Response,
     /// Events that wait for a watcher. Many watchers may share them, so only measurements count them for the process.
     Events,
+    /// Events that their client cannot read yet. They are shared like [`Use::Events`], but nothing waits for them to be read.
+    UnreadyEvents,
     /// State that lasts as long as the client wants.
     Lasting,
 }
@@ -78,7 +80,7 @@ impl Totals {
         let is_modest = demand.is_small && demand.account_bytes <= SMALL_ACCOUNT_BYTES;
         let (factor, ceiling, reserve, refusal) = match demand.purpose {
             Use::Lasting => (1, self.lasting_ceiling(), reserve / 2, Limit::Streams),
-            Use::Events => (1, limit, reserve / 2, Limit::Memory),
+            Use::Events | Use::UnreadyEvents => (1, limit, reserve / 2, Limit::Memory),
             _ if is_modest => (SHARE_FACTOR, self.far_above_bytes(), reserve, Limit::Memory),
             _ => (SHARE_FACTOR, limit, reserve, Limit::Memory),
         };

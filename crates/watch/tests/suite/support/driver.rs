@@ -20,6 +20,8 @@ struct Listener {
     watchers: BTreeMap<i64, Heard>,
     /// Watchers that a compaction ended and nobody has cancelled yet.
     ended: BTreeSet<i64>,
+    /// The watcher whose next fragment must be the next reply.
+    in_fragments: Option<i64>,
 }
 
 pub struct Driver {
@@ -161,6 +163,7 @@ impl Driver {
                 cancels: VecDeque::new(),
                 watchers: BTreeMap::new(),
                 ended: BTreeSet::new(),
+                in_fragments: None,
             });
         }
     }
@@ -261,6 +264,12 @@ impl Driver {
         let said = tell(reply);
         let compacted = self.bench.store.compact_revision();
         let listener = &mut self.listeners[place];
+        let open =
+            std::mem::replace(&mut listener.in_fragments, reply.fragment.then_some(reply.watch_id));
+        assert!(
+            open.is_none_or(|id| id == reply.watch_id),
+            "between fragments of {open:?}: {said}"
+        );
         self.stats.events += reply.events.len() as u64;
         self.stats.fragments += u64::from(reply.fragment);
         self.stats.states += u64::from(reply.state_complete);

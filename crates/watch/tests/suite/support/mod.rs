@@ -20,6 +20,10 @@ use kvorum_watch::{Create, Hub, Options, Reply, Step, Stream};
 
 pub const ALL: usize = usize::MAX;
 
+/// The reason for cancelling a watcher that does not allow fragments.
+pub const TOO_LARGE: &str =
+    "the events of one revision take too much memory for a watcher that does not allow fragments";
+
 /// A store and its hub, which is stepped by hand.
 pub struct Bench {
     pub store: Store,

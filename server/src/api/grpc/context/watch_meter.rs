@@ -20,6 +20,7 @@ const WATCHER_COPIES: usize = 2;
 pub(super) struct WatchMeter {
     watchers: Charge,
     events: Charge,
+    unready: Charge,
     /// False for a stream of the member's own, whose only watcher is part of the call's charge.
     may_refuse_watchers: bool,
     /// Wakes the stream's reader, whose next read lets the hub go on.
@@ -37,6 +38,7 @@ impl WatchMeter {
         WatchMeter {
             watchers: account.empty(Use::Lasting),
             events: account.empty(Use::Events),
+            unready: account.empty(Use::UnreadyEvents),
             may_refuse_watchers,
             wake,
             runtime: Handle::current(),
@@ -50,6 +52,7 @@ impl Meter for WatchMeter {
     fn update(&mut self, held: Held) {
         self.watchers.resize(in_steps(held.watchers_bytes * WATCHER_COPIES));
         self.events.resize(in_steps(held.replies_bytes));
+        self.unready.resize(in_steps(held.unready_bytes));
     }
 
     fn admits_watchers(&mut self, bytes: usize) -> bool {
@@ -57,10 +60,9 @@ impl Meter for WatchMeter {
             || self.watchers.grow_now(in_steps(bytes * WATCHER_COPIES)).is_ok()
     }
 
-    fn admits_previous_values(&mut self, bytes: usize) -> bool {
-        // The buffer of the events grows by doubling.
+    fn admits_large_response(&mut self, bytes: usize) -> bool {
         let mut charge = self.events.account().empty(Use::Reserved);
-        let is_admitted = charge.grow_now(bytes.saturating_mul(2)).is_ok();
+        let is_admitted = charge.grow_now(bytes).is_ok();
         charge.settle();
         is_admitted
     }
@@ -98,4 +100,25 @@ impl fmt::Debug for WatchMeter {
 
 fn in_steps(bytes: usize) -> usize {
     bytes - bytes % STEP_BYTES
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::limits::memory::MemoryLimit;
+
+    const MIB: usize = 1 << 20;
+
+    #[tokio::test]
+    async fn unready_events_count_for_their_connection_and_do_not_hold_back_its_replies() {
+        let account = Account::new(MemoryLimit::using(50));
+        let mut meter = WatchMeter::new(&account, true, Arc::new(|| {}));
+        let mut held = Held::default();
+        held.unready_bytes = 60 * MIB;
+        meter.update(held);
+        assert_eq!(account.held_bytes(), 60 * MIB as u64);
+        assert!(meter.admits_replies());
+        assert!(!meter.admits_large_response(60 * MIB));
+        assert!(meter.admits_large_response(10 * MIB));
+    }
 }

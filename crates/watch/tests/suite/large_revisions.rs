@@ -1,0 +1,196 @@
+//! A revision with very many events takes bounded memory and bounded steps.
+
+use crate::support::{ALL, Bench, Client, TOO_LARGE, events, from, tell, watch, watch_range};
+use kvorum_types::KeyRange;
+use kvorum_watch::{Create, Options, Reply, Step};
+
+/// The numbers of keys that a test deletes at once.
+const KEY_COUNTS: [usize; 2] = [1000, 10_000];
+
+fn options() -> Options {
+    Options {
+        step_bytes_max: 500,
+        queue_bytes_max: 2000,
+        fragment_bytes: 4000,
+        ..Options::default()
+    }
+}
+
+fn key(number: usize) -> String {
+    format!("k/{number:06}")
+}
+
+/// A store with `count` keys at revision 2.
+fn filled(options: Options, count: usize) -> Bench {
+    let mut bench = Bench::new(options);
+    let keys: Vec<String> = (0..count).map(key).collect();
+    bench.commit(&keys.iter().map(|key| (key.as_str(), Some("value"))).collect::<Vec<_>>());
+    bench.publish();
+    bench
+}
+
+/// Deletes all keys in revision 3.
+fn delete_all(bench: &mut Bench) {
+    let mut txn = bench.store.begin();
+    txn.delete_range(&KeyRange::all());
+    txn.commit();
+    bench.publish();
+}
+
+fn whole() -> Create {
+    watch_range("k/", "k0")
+}
+
+fn fragments() -> Create {
+    Create { fragment: true, ..whole() }
+}
+
+/// A stream with these watchers, whose `created` replies have been read.
+fn watching(bench: &Bench, creates: impl IntoIterator<Item = Create>) -> Client {
+    let client = bench.open();
+    creates.into_iter().for_each(|create| client.stream.create(create));
+    bench.hear(&client);
+    client
+}
+
+/// Reads one reply after each step, until nothing more arrives. Returns the replies, and the most bytes that the hub held.
+fn read_slowly(bench: &Bench, client: &Client) -> (Vec<Reply>, u64) {
+    let (mut replies, mut peak_bytes) = (Vec::new(), 0);
+    loop {
+        let step = bench.hub.step(bench.now);
+        peak_bytes = peak_bytes.max(bench.hub.stats().pending_bytes);
+        let more = client.stream.drain(1);
+        if more.is_empty() && !matches!(step, Step::Again) {
+            return (replies, peak_bytes);
+        }
+        replies.extend(more);
+    }
+}
+
+/// Checks that the replies are the fragments of one response, with the deletion of every key.
+fn assert_all_deleted(replies: &[Reply], count: usize, prev_kv: bool) {
+    let (last, before) = replies.split_last().unwrap();
+    assert!(!last.fragment && before.iter().all(|reply| reply.fragment));
+    assert!(replies.iter().all(|reply| reply.revision == 3 && !reply.events.is_empty()));
+    assert!(replies.iter().all(|reply| reply.watch_id == last.watch_id));
+    let all = replies.iter().flat_map(events);
+    let all = all.map(|event| (event.kv.unwrap().key, event.prev_kv.is_some()));
+    assert!(all.eq((0..count).map(|number| (key(number).into(), prev_kv))));
+}
+
+#[test]
+fn fragments_of_ten_times_the_events_take_no_more_memory() {
+    for (prev_kv, is_synced) in [(false, true), (true, true), (false, false), (true, false)] {
+        let [peak_bytes, peak_bytes_of_more] = KEY_COUNTS.map(|count| {
+            let mut bench = filled(options(), count);
+            let create = Create { prev_kv, ..fragments() };
+            let client = watching(&bench, is_synced.then(|| create.clone()));
+            delete_all(&mut bench);
+            if !is_synced {
+                client.stream.create(from(3, create));
+            }
+            let (replies, peak_bytes) = read_slowly(&bench, &client);
+            assert_all_deleted(&replies[usize::from(!is_synced)..], count, prev_kv);
+            assert_eq!(bench.hub.stats().synced, 1);
+            peak_bytes
+        });
+        assert!(peak_bytes_of_more <= peak_bytes + 1000, "{peak_bytes}, {peak_bytes_of_more}");
+    }
+}
+
+#[test]
+fn a_watcher_without_fragments_gets_one_response_or_is_cancelled_at_the_limit() {
+    for count in KEY_COUNTS {
+        let mut bench = filled(Options { revision_bytes_max: 50_000, ..options() }, count);
+        let client = watching(&bench, [whole()]);
+        delete_all(&mut bench);
+        let (replies, peak_bytes) = read_slowly(&bench, &client);
+        assert!(peak_bytes <= 50_000 && replies.len() == 1, "{peak_bytes} bytes for {count} keys");
+        if count == KEY_COUNTS[0] {
+            assert_all_deleted(&replies, count, false);
+        } else {
+            assert_eq!(tell(&replies[0]), format!("0 canceled at 2 because {TOO_LARGE}"));
+        }
+        assert_eq!(bench.hub.stats().pending_bytes, 0);
+    }
+}
+
+#[test]
+fn other_streams_are_served_during_a_large_revision_and_do_not_wait_for_its_reader() {
+    for count in KEY_COUNTS {
+        let mut bench = filled(options(), count);
+        let _unread = watching(&bench, [Create { prev_kv: true, ..fragments() }]);
+        let other = watching(&bench, [watch("other")]);
+        delete_all(&mut bench);
+        bench.put("other", "1");
+        bench.hub.step(bench.now);
+        assert_eq!(bench.hub.stats().revision, 2, "one step has read all {count} changes");
+        let late = bench.open();
+        late.stream.create(from(4, watch("other")));
+        bench.hub.step(bench.now);
+        assert_eq!(tell(&late.stream.drain(1)[0]), "0 created at 4");
+        let step_count =
+            (0..count).take_while(|_| matches!(bench.hub.step(bench.now), Step::Again));
+        // A part has 50 changes, and a step reads 16 parts that nobody watches.
+        assert!(step_count.count() <= count / 800 + 5);
+        assert_eq!(bench.told(&other), ["0 at 4 +other=1@4"]);
+        assert_eq!(bench.told(&late), ["0 at 4 +other=1@4"]);
+        assert!(bench.hub.stats().pending_bytes < 10_000);
+    }
+}
+
+#[test]
+fn watchers_with_few_events_in_a_large_revision_stay_synced_through_compactions() {
+    let mut bench = filled(options(), 1000);
+    let client = watching(&bench, [watch_range("k/000001", "k/000003"), watch("k/000999")]);
+    delete_all(&mut bench);
+    bench.hub.step(bench.now);
+    let revision = bench.put("other", "1");
+    bench.compact(revision);
+    assert_eq!(bench.told(&client), ["0 at 3 -k/000001@3 -k/000002@3", "1 at 3 -k/000999@3"]);
+}
+
+#[test]
+fn no_other_reply_comes_between_the_fragments_of_a_response() {
+    let mut bench = filled(options(), 1000);
+    let client = watching(&bench, [fragments(), fragments(), whole(), watch("a"), watch("b")]);
+    delete_all(&mut bench);
+    bench.settle();
+    let mut replies = client.stream.drain(1);
+    bench.put("a", "1");
+    client.stream.cancel(4);
+    client.stream.create(watch("c"));
+    client.stream.request_progress();
+    replies.extend(read_slowly(&bench, &client).0);
+    let mut others = Vec::new();
+    for response in replies.split_inclusive(|reply| !reply.fragment) {
+        match response[0].watch_id {
+            0..=2 => assert_all_deleted(response, 1000, false),
+            _ => others.extend(response.iter().map(tell)),
+        }
+    }
+    assert_eq!(replies.iter().map(|reply| reply.events.len()).sum::<usize>(), 3001);
+    assert_eq!(others, ["4 canceled at 4", "5 created at 4", "3 at 4 +a=1@4", "-1 at 4"]);
+}
+
+#[test]
+fn a_cancel_or_a_compaction_ends_a_fragmented_response_before_the_replies_that_wait() {
+    for is_compacted in [false, true] {
+        let mut bench = filled(options(), 1000);
+        let client = watching(&bench, [fragments(), watch("a")]);
+        delete_all(&mut bench);
+        bench.put("a", "1");
+        bench.settle();
+        if is_compacted {
+            bench.compact(4);
+        } else {
+            client.stream.cancel(0);
+        }
+        bench.settle();
+        assert!(client.stream.drain(1)[0].fragment);
+        let end = if is_compacted { "0 canceled at 0 compacted 4" } else { "0 canceled at 4" };
+        assert_eq!(bench.told(&client), [end, "1 at 4 +a=1@4"]);
+        assert!(client.stream.drain(ALL).is_empty());
+        assert_eq!(bench.hub.stats().pending_bytes, 0);
+    }
+}
