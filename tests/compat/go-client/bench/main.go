@@ -9,11 +9,13 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
+	"io"
 	"log"
 	"os"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.etcd.io/etcd/client/pkg/v3/transport"
@@ -25,7 +27,7 @@ const requestTimeout = 10 * time.Minute
 
 var (
 	endpoints   = flag.String("endpoints", "", "client endpoints, separated by commas")
-	operation   = flag.String("operation", "put", "put, get, list, or fill to put each key once; mix or fill-mix for Kubernetes")
+	operation   = flag.String("operation", "put", "put, get, list, or fill to put each key once; mix or fill-mix for Kubernetes; see also pods.go")
 	clients     = flag.Int("clients", 100, "requests in flight")
 	connections = flag.Int("conns", 12, "connections")
 	keyCount    = flag.Int("keys", 100_000, "number of keys")
@@ -33,7 +35,11 @@ var (
 	duration    = flag.Duration("duration", 5*time.Second, "duration of the load")
 	total       = flag.Int("total", 0, "number of operations, in place of a duration")
 	rate        = flag.Int("rate", 0, "operations a second; 0 for as many as are answered")
+	isUntilEOF  = flag.Bool("until-eof", false, "run until standard input is closed, in place of a duration")
 )
+
+// inputClosedAt is the time at which standard input was closed; nil before.
+var inputClosedAt atomic.Pointer[time.Time]
 
 // A load is the work of all workers.
 type load struct {
@@ -45,6 +51,7 @@ type load struct {
 
 var loads = map[string]func(connected []*clientv3.Client) load{
 	"put": puts, "get": gets, "list": lists, "fill": fill, "mix": mix, "fill-mix": fillMix,
+	"fill-pods": fillPods, "put-pods": putPods, "page-pods": pagePods, "list-pods": listPods, "watch-pods": watchPods,
 }
 
 func must(err error) {
@@ -56,11 +63,15 @@ func must(err error) {
 // work does one operation after the other, and returns their latencies. With a rate, a latency counts from the time at
 // which the operation was due, so a stall counts for all operations that it delays.
 func work(operate func(context.Context, int) error, number int, began time.Time) (latencies []time.Duration) {
-	for index := number; index < *total || *total == 0 && time.Since(began) < *duration; index += *clients {
+	for index := number; index < *total || *total == 0 && (*isUntilEOF || time.Since(began) < *duration); index += *clients {
 		due := time.Now()
 		if *rate > 0 {
 			due = began.Add(time.Duration(index) * time.Second / time.Duration(*rate))
 			time.Sleep(time.Until(due))
+		}
+		// Operations that were due before the end still run, or a stall at the end would not count.
+		if closedAt := inputClosedAt.Load(); closedAt != nil && due.After(*closedAt) {
+			break
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 		must(operate(ctx, index))
@@ -115,6 +126,12 @@ func main() {
 	connected := connect()
 	chosen := prepare(connected)
 	fmt.Println("ready")
+	if *isUntilEOF {
+		go func() {
+			io.Copy(io.Discard, os.Stdin)
+			inputClosedAt.Store(new(time.Now()))
+		}()
+	}
 	ofWorkers, began := make([][]time.Duration, *clients), time.Now()
 	var workers sync.WaitGroup
 	for number := range ofWorkers {
