@@ -11,6 +11,7 @@ use kvorum_http2::StreamReset;
 use kvorum_proto::errors::EtcdError;
 use tokio::task::AbortHandle;
 
+use super::fragments::FragmentOrder;
 use super::guard::WatchGuard;
 use super::request_task::RequestTask;
 use super::shared::{Shared, Wakers};
@@ -59,13 +60,15 @@ pub(crate) fn watch(
     let request_task = tokio::spawn(request_task.run(leader_lost, timeout)).abort_handle();
     let throttle = Throttle::default();
     let chunks = VecDeque::new();
-    let mut call = Call { shared, chunks, context, request_task, account, throttle };
+    let order = FragmentOrder::default();
+    let mut call = Call { shared, order, chunks, context, request_task, account, throttle };
     Ok(Box::pin(stream::poll_fn(move |cx| call.poll_chunk(cx).map(Some))))
 }
 
 /// A running call. Dropping it cancels all its watchers.
 struct Call {
     shared: Arc<Shared>,
+    order: FragmentOrder,
     /// Encoded data to send.
     chunks: VecDeque<Bytes>,
     context: Arc<Context>,
@@ -88,14 +91,21 @@ impl Call {
         }
         ready!(self.throttle.poll(&self.account, cx));
         let mut replies = self.shared.stream.drain(CHUNK_BYTES_MAX);
+        let has_drained = !replies.is_empty();
         // Filtered after the drain, so that the auth state is at least as new as these events.
         self.shared.guard.filter(&self.context, &mut replies, &self.shared.stream)?;
+        let replies = self.order.arrange(replies);
         if !replies.is_empty() {
             let header = self.context.header(0).unwrap_or_default();
             response::encode(replies, header, &self.account, &mut self.chunks)?;
         }
         if let Some(chunk) = self.chunks.pop_front() {
             return Poll::Ready(Ok(chunk));
+        }
+        if has_drained {
+            // All of these replies were dropped or must wait. The hub wakes this task only when an empty queue gets a reply.
+            cx.waker().wake_by_ref();
+            return Poll::Pending;
         }
         self.shared.stream.check_open()?;
         Poll::Pending

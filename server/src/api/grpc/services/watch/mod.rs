@@ -36,6 +36,7 @@
 //! the member stops, such a client sees its connection close.
 
 mod call;
+mod fragments;
 mod guard;
 mod request;
 mod request_task;
