@@ -4,7 +4,6 @@
 //! prove it, but would change the cluster. So the member passes a read barrier, and waits for the entries that are in its log
 //! already. A write that hangs is among those.
 
-use std::ops::ControlFlow;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,7 +18,7 @@ use kvorum_proto::peer::{
     self, CatchUp, ClusterView, ExpiredLeases, MemberView, PrefixLimit, PrefixQuota, Progress,
     RaftState, Report, VoterSet,
 };
-use kvorum_types::{KeyRange, MemberId, UsageCounter};
+use kvorum_types::{KeyRange, MemberId};
 
 use super::components::Components;
 use super::handle::Member;
@@ -318,12 +317,7 @@ pub fn prefix_limit(resource: Resource, limit: u64, used: u64) -> PrefixLimit {
 }
 
 fn measure(view: &View, prefix: &Bytes, limits: &Limits) -> PrefixQuota {
-    let mut counter = UsageCounter::new(prefix, 0, 0, 0);
-    view.visit_usage(&KeyRange::prefix(prefix.clone()), |key| {
-        counter.add(key.key, key.usage());
-        ControlFlow::Continue(())
-    });
-    let usage = counter.finish().total;
+    let usage = view.usage(&KeyRange::prefix(prefix.clone())).expect("only a meter refuses this");
     let limits =
         limits.iter().map(|(resource, limit)| prefix_limit(resource, limit, resource.of(&usage)));
     PrefixQuota { prefix: prefix.clone(), limits: limits.collect() }

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use kvorum_machine::MachineReader;
 use kvorum_machine::txn::operations;
-use kvorum_mvcc::{Read, disk_bytes_max};
+use kvorum_mvcc::{LiveSize, Read, disk_bytes_max};
 use kvorum_proto::entry::CommandKind;
 use kvorum_proto::wire::request_op::Request;
 use kvorum_proto::wire::{DeleteRangeRequest, LeaseRevokeRequest, PutRequest, TxnRequest};
@@ -76,10 +76,8 @@ impl<'a> Cost<'a> {
 
     fn add_delete(&mut self, request: &DeleteRangeRequest) {
         let range = KeyRange::from_wire(request.key.clone(), request.range_end.clone());
-        self.reader.store().view().visit_usage(&range, |key| match key.live().key_count {
-            0 => ControlFlow::Continue(()),
-            _ => self.add_tombstone(key.key),
-        });
+        let LiveSize { key_count, key_bytes, .. } = self.reader.store().view().live_size(&range);
+        self.bytes += disk_bytes_max(key_bytes + key_count * TOMBSTONE_OVERHEAD_BYTES as u64);
     }
 
     fn add_tombstone(&mut self, key: &[u8]) -> ControlFlow<()> {

@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use kvorum_mvcc::{KeyChange, KeyUsage};
+use kvorum_mvcc::{KeyChange, KeyUsage, LiveSize, View};
 use kvorum_types::{KeyRange, Usage};
 
 use super::history_bytes::HistoryBytes;
@@ -39,6 +39,19 @@ impl Count {
             added: Usage::default(),
             removed: Usage::default(),
         }
+    }
+
+    /// Counts all keys of a prefix. Only a limit on history needs a visit to each of them.
+    pub(super) fn of_view(prefix: Bytes, limits: Limits, view: &View) -> Count {
+        let mut count = Count::new(prefix.clone(), limits);
+        if count.history.is_some() {
+            count.advance(&|range, visit| view.visit_usage(range, visit), u64::MAX);
+            return count;
+        }
+        let LiveSize { key_count, key_bytes, value_bytes } =
+            view.live_size(&KeyRange::prefix(prefix));
+        let usage = Usage { key_count, live_bytes: key_bytes + value_bytes, history_bytes: 0 };
+        Count { next_key: None, usage, ..count }
     }
 
     /// True if this counts what a quota needs, and no more.

@@ -27,11 +27,8 @@ pub(crate) struct QuotaCounts {
 impl QuotaCounts {
     /// Counts the usage of all quotas in a view.
     pub(crate) fn new(quotas: &Quotas, view: &View) -> QuotaCounts {
-        let counts = quotas.iter().map(|(prefix, limits)| {
-            let mut count = Count::new(prefix.clone(), *limits);
-            count.advance(&|range, visit| view.visit_usage(range, visit), u64::MAX);
-            count
-        });
+        let counts =
+            quotas.iter().map(|(prefix, limits)| Count::of_view(prefix.clone(), *limits, view));
         let mut all = QuotaCounts { counts: counts.collect(), ..QuotaCounts::default() };
         all.link();
         all
