@@ -32,16 +32,30 @@ pub(crate) struct KnownCount {
     pub count: u64,
 }
 
+impl KnownCount {
+    /// The part of this range that `rest` lacks: the earlier pages of an ascending or a descending list. None unless `rest` is
+    /// the beginning or the end of this range.
+    pub fn without(&self, rest: &KeyRange) -> Option<KeyRange> {
+        let KeyRange { start, end } = &self.range;
+        if rest.end == *end && rest.start >= *start {
+            return Some(KeyRange {
+                start: start.clone(),
+                end: RangeEnd::Before(rest.start.clone()),
+            });
+        }
+        let RangeEnd::Before(rest_end) = &rest.end else { return None };
+        let is_beginning = rest.start == *start && self.range.contains(rest_end);
+        is_beginning.then(|| KeyRange { start: rest_end.clone(), end: end.clone() })
+    }
+}
+
 impl CountCache {
-    /// The count at this revision of the shortest range that includes `range` and has the same end.
+    /// The smallest count at this revision of a range that includes `range`, and has the same start or the same end.
     pub fn find(&self, range: &KeyRange, revision: i64) -> Option<KnownCount> {
         let counts = self.counts.lock();
-        let including = counts.iter().filter(|known| {
-            known.revision == revision
-                && known.range.end == range.end
-                && known.range.start <= range.start
-        });
-        including.max_by_key(|known| &known.range.start).cloned()
+        let including =
+            counts.iter().filter(|it| it.revision == revision && it.without(range).is_some());
+        including.min_by_key(|known| known.count).cloned()
     }
 
     /// Remembers a count in place of the one from which it was derived, so that a list takes one place.

@@ -17,12 +17,8 @@ impl IndexAt<'_> {
         let is_cheap = self.is_newest() || range.end == RangeEnd::Point || range.is_empty();
         let Some(cache) = cache.filter(|_| !is_cheap) else { return self.count_by_walk(range) };
         let known = cache.find(range, self.revision);
-        let count = match &known {
-            Some(known) => {
-                let end = RangeEnd::Before(range.start.clone());
-                let before = KeyRange { start: known.range.start.clone(), end };
-                known.count - self.count_by_walk(&before)?
-            }
+        let count = match known.as_ref().and_then(|it| Some((it.count, it.without(range)?))) {
+            Some((count, earlier_pages)) => count - self.count_by_walk(&earlier_pages)?,
             None => self.count_by_walk(range)?,
         };
         let new = KnownCount { range: range.clone(), revision: self.revision, count };
