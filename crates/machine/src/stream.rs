@@ -6,7 +6,7 @@
 //! a short response.
 //!
 //! The first chunk has at most [`FIRST_CHUNK_KEYS`] key-values. As in etcd, that number doubles after each chunk that is smaller
-//! than half the target size. But a chunk also ends with the value that takes it to twice the target size. The index knows the
+//! than half the target size. But a chunk also ends before a value that would take it above twice the target size. The index knows the
 //! length of each value, so this holds even where large values follow thousands of small ones.
 //!
 //! A sort target without an order needs all records before the first one is known, so its response is a single chunk.
@@ -104,7 +104,7 @@ impl<R: Read> Chunks<R> {
     }
 
     fn next_bytes_max(&self) -> u64 {
-        (self.chunk_bytes as u64).saturating_mul(2).max(1)
+        (self.chunk_bytes as u64).saturating_mul(2)
     }
 
     /// Adds the fields that only the last chunk has.

@@ -8,14 +8,20 @@ use crate::arena::Arena;
 use crate::error::ReadError;
 use crate::index::{Direction, Head, Key, Step, Summary};
 use crate::record::{Fields, Record};
+use crate::resolve::Meter;
 
 /// A read that sorts collects at least this many keys beyond its limit before it drops those that cannot be in the result.
 const SORTED_SLACK: usize = 1024;
+
+/// A meter is asked for the memory of this many keys at a time. The few keys of a small read are not worth asking for.
+const CHARGED_KEYS: usize = 1024;
 
 /// The versions that a read returns, in its order.
 #[derive(Default)]
 pub(super) struct Found<'a> {
     versions: Vec<(Key<'a>, Head)>,
+    /// The number of versions for whose memory the meter was asked.
+    charged_count: usize,
     /// True if a limit has left out keys.
     pub has_more: bool,
 }
@@ -49,18 +55,23 @@ impl<'a> IndexAt<'a> {
             let Some(head) = head.filter(|head| selection.admits(head.create, head.main)) else {
                 continue;
             };
-            if is_key_order && selection.is_full(found.versions.len(), bytes) {
+            bytes += returned_bytes(key, head, selection);
+            if is_key_order && !selection.fits(found.versions.len() + 1, bytes) {
                 found.has_more = true;
                 break;
             }
-            bytes += returned_bytes(key, head, selection);
             found.versions.push((key, head));
+            found.charge(self.meter, selection)?;
             if found.versions.len() >= unsorted_max {
-                found.sort_and_cut(selection);
+                found.sort(selection);
+                found.cut(selection.key_count_max);
             }
         }
         if !is_key_order {
-            found.sort_and_cut(selection);
+            found.sort(selection);
+            let lengths =
+                found.versions.iter().map(|(key, head)| returned_bytes(*key, *head, selection));
+            found.cut(selection.count_within_limits(lengths));
         }
         Ok(found)
     }
@@ -106,12 +117,37 @@ impl Found<'_> {
         self.versions.iter().map(encode).collect()
     }
 
+    /// Asks the meter for the memory of the last versions. A caller's estimate cannot replace this, because it knows only the keys
+    /// of the newest revision, and an older one may have millions more.
+    #[inline]
+    fn charge(
+        &mut self,
+        meter: Option<&dyn Meter>,
+        selection: &Selection,
+    ) -> Result<(), ReadError> {
+        let Some(meter) =
+            meter.filter(|_| self.versions.len() >= self.charged_count + CHARGED_KEYS)
+        else {
+            return Ok(());
+        };
+        let new = &self.versions[self.charged_count..];
+        self.charged_count = self.versions.len();
+        // Stored records are charged when they are read.
+        let key_bytes =
+            if selection.keys_only { new.iter().map(|(key, _)| key.len()).sum() } else { 0 };
+        if meter.admits(size_of_val(new) + key_bytes) {
+            Ok(())
+        } else {
+            Err(ReadError::MemoryLimit)
+        }
+    }
+
     /// The sort is stable, so keys of equal rank stay in key order.
-    fn sort_and_cut(&mut self, selection: &Selection) {
+    fn sort(&mut self, selection: &Selection) {
         self.versions.sort_by_key(|(_, head)| selection.rank(head.create, head.main, head.version));
-        let lengths =
-            self.versions.iter().map(|(key, head)| returned_bytes(*key, *head, selection));
-        let count = selection.count_within_limits(lengths);
+    }
+
+    fn cut(&mut self, count: usize) {
         self.has_more |= count < self.versions.len();
         self.versions.truncate(count);
     }

@@ -1,4 +1,4 @@
-//! What a read needs of a view or of a write transaction.
+//! The access of a read to a view or to a write transaction.
 //!
 //! Both use the same index, but find the records of the newest changes in different places. [`Lookup`] hides that
 //! difference.
@@ -53,6 +53,7 @@ pub(crate) struct IndexAt<'a> {
     end_change: Option<u64>,
     /// All changes in the tree up to this revision are visible.
     visible_revision: i64,
+    pub meter: Option<&'a dyn Meter>,
     pub steps: Steps<'a>,
 }
 
@@ -74,9 +75,18 @@ impl<'a> IndexAt<'a> {
             Some(_) => newest - 1,
             None => i64::MAX,
         };
-        let steps = Steps::new(lookup.meter());
+        let meter = lookup.meter();
+        let steps = Steps::new(meter);
         let history = lookup.history();
-        Ok(IndexAt { tree: lookup.tree(), history, revision, end_change, visible_revision, steps })
+        Ok(IndexAt {
+            tree: lookup.tree(),
+            history,
+            revision,
+            end_change,
+            visible_revision,
+            meter,
+            steps,
+        })
     }
 
     /// True if the tree has no change that this revision hides.

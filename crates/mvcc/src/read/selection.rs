@@ -1,4 +1,4 @@
-//! Which keys of a range a read returns, and in which order.
+//! The filters, the order and the limits of a read.
 
 use std::ops::RangeInclusive;
 
@@ -11,19 +11,19 @@ pub struct Selection {
     pub mod_revisions: RangeInclusive<i64>,
     /// Only keys whose create revision is in this range are returned.
     pub create_revisions: RangeInclusive<i64>,
-    /// What the keys are sorted by. Keys that are equal in this are in ascending key order, also if `is_descending`.
+    /// The field by which keys are sorted. Keys that are equal in this are in ascending key order, also if `is_descending`.
     pub order: Order,
     /// True to return the highest first.
     pub is_descending: bool,
     /// The most keys to return.
     pub key_count_max: usize,
-    /// The result ends with the key at which the lengths of its keys and values reach this number.
+    /// The most bytes of keys and values to return. The first key is returned even if it has more.
     pub bytes_max: u64,
     /// True to build records from the index alone: key, revisions and version, without value and lease.
     pub keys_only: bool,
 }
 
-/// What a [`Selection`] is sorted by. Any order but that of the keys has to visit all keys that pass the filters.
+/// The field by which a [`Selection`] is sorted. Any order but that of the keys has to visit all keys that pass the filters.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Order {
     /// The key.
@@ -92,22 +92,18 @@ impl Selection {
         if self.is_descending { -rank } else { rank }
     }
 
-    /// True if a result of this size takes no further key.
-    pub(super) fn is_full(&self, key_count: usize, bytes: u64) -> bool {
-        key_count >= self.key_count_max || bytes >= self.bytes_max
+    /// True if the limits allow a result of this size.
+    pub(super) fn fits(&self, key_count: usize, bytes: u64) -> bool {
+        key_count <= self.key_count_max && (bytes <= self.bytes_max || key_count == 1)
     }
 
     /// The number of sorted records that the limits allow, given the length of each.
     pub(super) fn count_within_limits(&self, lengths: impl Iterator<Item = u64>) -> usize {
-        let mut count = 0;
         let mut bytes = 0;
-        for length in lengths {
-            if self.is_full(count, bytes) {
-                break;
-            }
-            count += 1;
+        let fits = |(length, key_count): &(u64, usize)| {
             bytes += length;
-        }
-        count
+            self.fits(*key_count, bytes)
+        };
+        lengths.zip(1..).take_while(fits).count()
     }
 }

@@ -80,21 +80,26 @@ fn a_page_at_an_old_revision_costs_its_keys() {
 
 #[test]
 fn a_later_page_costs_its_keys_however_much_was_written_since_the_first() {
-    assert_steps_do_not_grow(|key_count| {
-        let mut rig = filled(key_count);
-        let revision = rig.store.revision();
-        (0..key_count).step_by(20).for_each(|number| rig.delete(&key(number)));
-        let mut rest = KeyRange::prefix("/pods/".into());
-        let pages = (0..key_count).step_by(500).map(|sent_count| {
-            steps_of(&rig, |view| {
-                let options = RangeOptions { limit: 500, keys_only: true, count: true };
-                let page = view.range(&rest, revision, &options).unwrap();
-                assert_eq!(page.count, key_count - sent_count);
-                rest.start = key_after(page.records.last().unwrap().key());
-            })
+    for is_descending in [false, true] {
+        assert_steps_do_not_grow(|key_count| {
+            let mut rig = filled(key_count);
+            let revision = rig.store.revision();
+            (0..key_count).step_by(20).for_each(|number| rig.delete(&key(number)));
+            let mut rest = KeyRange::prefix("/pods/".into());
+            let page = Selection { key_count_max: 500, is_descending, ..Selection::default() };
+            let pages = (0..key_count).step_by(500).map(|sent_count| {
+                steps_of(&rig, |view| {
+                    assert_eq!(view.count(&rest, revision).unwrap(), key_count - sent_count);
+                    let last = view.select(&rest, revision, &page).unwrap().records.pop().unwrap();
+                    match is_descending {
+                        true => rest.end = RangeEnd::Before(Bytes::copy_from_slice(last.key())),
+                        false => rest.start = key_after(last.key()),
+                    }
+                })
+            });
+            pages.skip(1).max().unwrap()
         });
-        pages.skip(1).max().unwrap()
-    });
+    }
 }
 
 #[test]
@@ -152,6 +157,32 @@ fn a_meter_ends_a_read_that_visits_too_many_keys() {
     let oldest =
         Selection { order: Order::CreateRevision, key_count_max: 1, ..Selection::default() };
     assert!(matches!(view.select(&KeyRange::all(), 0, &oldest), Err(ReadError::WouldBlock)));
+}
+
+/// Regression test: all keys were collected before the meter heard of the read, and keys alone were never charged.
+#[test]
+fn a_meter_ends_a_read_of_deleted_keys_before_it_has_collected_them() {
+    struct NoMemory(AtomicU64);
+    impl Meter for NoMemory {
+        fn admits(&self, _: usize) -> bool {
+            false
+        }
+
+        fn admits_steps(&self, count: u64) -> bool {
+            self.0.fetch_add(count, Ordering::Relaxed);
+            true
+        }
+    }
+    let mut rig = filled(FEW_KEYS);
+    let revision = rig.store.revision();
+    delete(&mut rig, &KeyRange::all());
+    for keys_only in [false, true] {
+        let meter = Arc::new(NoMemory(AtomicU64::new(0)));
+        let options = RangeOptions { keys_only, ..RangeOptions::default() };
+        let read = rig.view().metered(meter.clone()).range(&KeyRange::all(), revision, &options);
+        assert!(matches!(read, Err(ReadError::MemoryLimit)));
+        assert!(meter.0.load(Ordering::Relaxed) < FEW_KEYS / 2);
+    }
 }
 
 fn random_range(random: &mut Random) -> KeyRange {
