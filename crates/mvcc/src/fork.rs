@@ -7,8 +7,8 @@
 //!
 //! The increment is [restored](crate::Restore::after) into segments after those of the fork, and its changes are applied to a
 //! copy-on-write clone of the index. The running store does not change, so the snapshot can still fail or be refused. If the
-//! snapshot is compacted further, the new store sweeps that compaction like any other. So time and memory follow the increment,
-//! and not the store.
+//! snapshot is compacted further, the new store sweeps that compaction like any other. So time and memory for the index follow
+//! the increment, and not the store.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -69,13 +69,13 @@ impl Fork {
         leased: HashMap<Bytes, i64>,
         on_indexed: impl FnMut(u64),
     ) -> Result<Opened, FileError> {
-        let ForkParts { sealed, state, garbage, sweep } = &*self.0;
+        let ForkParts { sealed, state, garbage, progress } = &*self.0;
         let directory = &sealed.source.directory;
         let new_segments = listing.segments.strip_prefix(sealed.listing().segments.as_slice());
         let new_segments = new_segments.expect("the listing continues the fork");
         let mut loader = Loader::after(state, garbage.clone(), leased, listing);
         loader.apply(directory, new_segments, on_indexed)?;
-        Ok(start(directory, listing, loader, Some(sweep.clone())))
+        Ok(start(directory, listing, loader, Some(progress.clone())))
     }
 }
 

@@ -1,7 +1,7 @@
 //! The parts that a store, its readers and its followers share.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 
@@ -22,6 +22,8 @@ pub(crate) struct Hub {
     /// Wakes the maintainer.
     pub wake: ArcSwapOption<Wake>,
     pub compaction_observer: ArcSwapOption<CompactionObserver>,
+    /// True once compactions are hashed.
+    pub hashes_compactions: AtomicBool,
     /// The logical size of all changes that were published since the start.
     pub published_bytes: AtomicU64,
 }
@@ -34,6 +36,7 @@ impl Hub {
             followers: Followers::new(),
             wake: ArcSwapOption::empty(),
             compaction_observer: ArcSwapOption::empty(),
+            hashes_compactions: AtomicBool::new(false),
             published_bytes: AtomicU64::new(0),
         }
     }

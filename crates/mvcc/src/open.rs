@@ -8,7 +8,7 @@ use crate::error::FileError;
 use crate::hub::Hub;
 use crate::index::History;
 use crate::loader::Loader;
-use crate::maintainer::{Core, Maintainer, Sweep};
+use crate::maintainer::{Core, Maintainer, SweepProgress};
 use crate::sealed::Sealed;
 use crate::segment::{Listing, Revisions, SegmentDirectory, SegmentSet};
 use crate::source::Source;
@@ -37,12 +37,12 @@ pub fn create(directory: &SegmentDirectory) -> Opened {
     start(directory, &Listing::default(), Loader::default(), None)
 }
 
-/// Assembles a store. `sweep` is None if the loader has marked all superfluous changes.
+/// Assembles a store. `progress` is None if the loader has marked all superfluous changes.
 pub(crate) fn start(
     directory: &SegmentDirectory,
     listing: &Listing,
     loader: Loader,
-    sweep: Option<Sweep>,
+    progress: Option<SweepProgress>,
 ) -> Opened {
     let Loader { tree, history, segments, garbage, leased, .. } = loader;
     let next = listing.next_change;
@@ -66,7 +66,7 @@ pub(crate) fn start(
     let hub = Arc::new(Hub::new(engine.clone()));
     Opened {
         store: Store::new(hub.clone(), engine.clone()),
-        maintainer: Maintainer::new(hub.requests.clone(), Core::new(engine, garbage, sweep)),
+        maintainer: Maintainer::new(hub.requests.clone(), Core::new(engine, garbage, progress)),
         sealed,
         leased,
     }

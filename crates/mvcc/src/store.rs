@@ -101,7 +101,9 @@ impl Store {
             return Err(ReadError::Future { wanted: revision, current });
         }
         self.batch().writer.compact_revision = revision;
-        self.engine.compactions.lock().push(Compaction { previous_revision, revision });
+        if self.hub.hashes_compactions.load(Ordering::Relaxed) {
+            self.engine.compactions.lock().push(Compaction { previous_revision, revision });
+        }
         Ok(())
     }
 

@@ -61,6 +61,12 @@ impl StoreReader {
         Follower::new(self.hub.clone(), notify)
     }
 
+    /// Makes the maintainer hash each compaction from now on. A running member needs these hashes. Tools that only convert or
+    /// restore data do not, and neither does the replay of the log at a start.
+    pub fn hash_compactions(&self) {
+        self.hub.hashes_compactions.store(true, Ordering::Relaxed);
+    }
+
     /// The hash of a compaction to `revision`. It stays pending while the disk is full, so check
     /// [`StoreReader::lacks_space`] when waiting for it.
     pub fn compaction_hash(&self, revision: i64) -> CompactionHash {

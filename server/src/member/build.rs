@@ -116,6 +116,7 @@ fn maintenance(
 ) -> Maintenance {
     let clock = || spec.clock.clone();
     let wall_clock = || spec.wall_clock.clone();
+    member.reader().store().hash_compactions();
     let usage_log = UsageLog::new(member, catalog.clone(), clock(), wall_clock());
     Maintenance {
         scrubber: Scrubber::new(member, catalog.clone(), clock(), wall_clock()),

@@ -19,7 +19,7 @@ use crate::view::View;
 pub type Hurry = UnpausedMaintenance;
 
 impl View {
-    /// The same as [`View::hash_while`].
+    /// Another name for [`View::hash_while`].
     #[deprecated(note = "use `hash_while`, or `StoreReader::compaction_hash`")]
     pub fn hash_checksums_while(
         &self,

@@ -43,6 +43,7 @@ use crate::maintainer::passes::Passes;
 use crate::maintainer::plan::Planner;
 use crate::maintainer::requests::Notifier;
 use crate::maintainer::rewrite::Rewrite;
+use crate::maintainer::sweep::Sweep;
 use crate::sealed::{SealRequest, Sealed};
 use crate::segment::{Compressor, SegmentDirectory, SegmentSet, SegmentWriter};
 use crate::state::State;
@@ -51,7 +52,6 @@ pub(crate) use crate::maintainer::requests::Requests;
 pub use crate::maintainer::requests::{
     Defragmentation, DefragmentationStatus, UnpausedMaintenance,
 };
-pub(crate) use crate::maintainer::sweep::Sweep;
 
 /// The longest pause after a step. A step can appear very long if the host was suspended during it.
 const REST_MAX: Duration = Duration::from_secs(1);
@@ -78,7 +78,14 @@ pub(crate) struct ForkParts {
     pub sealed: Sealed,
     pub state: Arc<State>,
     pub garbage: Garbage,
-    pub sweep: Sweep,
+    pub progress: SweepProgress,
+}
+
+/// How far a maintainer has swept, and what it has hashed.
+#[derive(Clone)]
+pub(crate) struct SweepProgress {
+    sweep: Sweep,
+    hashing: Hashing,
 }
 
 impl fmt::Debug for Worker {
@@ -243,16 +250,19 @@ pub(crate) struct Core {
     /// The start of the last step, if a pause must follow it.
     rests_after: Option<Duration>,
     resumes_at: Duration,
-    /// The time of the last step of the sweep.
+    /// The time of the last step in which the sweep marked changes.
     swept_at: Option<Duration>,
     now: Duration,
 }
 
 impl Core {
-    /// `sweep` is None if `garbage` has all changes that the state's compaction has made superfluous.
-    pub fn new(engine: Arc<Engine>, garbage: Garbage, sweep: Option<Sweep>) -> Core {
+    /// `progress` is None if `garbage` has all changes that the state's compaction has made superfluous.
+    pub fn new(engine: Arc<Engine>, garbage: Garbage, progress: Option<SweepProgress>) -> Core {
         let state = engine.state();
-        let sweep = sweep.unwrap_or_else(|| Sweep::new(&state));
+        let SweepProgress { sweep, hashing } = progress.unwrap_or_else(|| SweepProgress {
+            sweep: Sweep::new(&state),
+            hashing: Hashing::default(),
+        });
         engine.swept_revision.store(sweep.swept_revision(), Ordering::Release);
         let newest = state.content.segments.iter().next_back();
         let dictionary = newest.and_then(|segment| Some(segment.dictionary.clone()?.1));
@@ -263,7 +273,7 @@ impl Core {
             seal_request: None,
             garbage,
             sweep,
-            hashing: Hashing::default(),
+            hashing,
             planner: Planner::default(),
             passes: Passes::default(),
             rewrite: None,
@@ -341,7 +351,7 @@ impl Core {
             sealed: Sealed::new(source, segments, state.revisions(), tail.end()),
             state,
             garbage: self.garbage.clone(),
-            sweep: self.sweep.clone(),
+            progress: SweepProgress { sweep: self.sweep.clone(), hashing: self.hashing.clone() },
         })
     }
 
@@ -358,7 +368,6 @@ impl Core {
             return Ok(true);
         }
         if self.sweep(state)? {
-            self.swept_at = Some(self.now);
             return Ok(true);
         }
         Ok(self.is_swept() && self.plan(state, requests, done)?)

@@ -14,13 +14,16 @@ use crate::writer::Writer;
 /// The most deleted keys removed from the index in one step, since a batch of writes may have to wait for it.
 const KEYS_PRUNED_MAX: usize = 128;
 
+/// A step hashes one record for this many bytes of a batch, which takes about as long as writing the batch.
+const BATCH_BYTES_PER_HASHED_RECORD: usize = 128;
+
 /// The progress of sweeps.
 ///
 /// A sweep visits the changes up to the compaction revision twice. First, each change up to and including that revision
 /// made the version it replaced superfluous. Second, each tombstone below that revision is superfluous itself, and its
 /// key is removed from the index. A tombstone exactly at the revision is kept, for a watcher that starts there.
 #[derive(Clone, Debug)]
-pub(crate) struct Sweep {
+pub(super) struct Sweep {
     /// The next change to check for a replaced version, and the next one to check for being a tombstone.
     next_replacing: u64,
     next_tombstone: u64,
@@ -100,12 +103,17 @@ impl Core {
             return Ok(false);
         }
         let changes = self.engine.config.compaction_step_changes as u64;
-        let mut was_busy = self.sweep_replacing(state, changes)?;
-        if self.hashing.sweep_end().is_some_and(|end| self.sweep.next_replacing >= end) {
-            self.continue_hash(state);
-            was_busy = true;
+        let has_marked = self.sweep_replacing(state, changes)?;
+        let has_marked = self.sweep_tombstones(state, changes)? || has_marked;
+        // The configured pause follows a batch of changes. The first hash after a start covers the whole store, and would
+        // take many minutes with it.
+        if has_marked {
+            self.swept_at = Some(self.now);
         }
-        was_busy |= self.sweep_tombstones(state, changes)?;
+        let hashes = self.hashing.sweep_end().is_some_and(|end| self.sweep.next_replacing >= end);
+        if hashes {
+            self.continue_hash(state);
+        }
         let dead_bytes = self.garbage.dead_bytes();
         self.engine.update(|state| State { dead_bytes, ..state.clone() });
         if self.is_swept() {
@@ -113,7 +121,7 @@ impl Core {
             // A missing record may be superfluous now.
             state.content.source.damage.set_changed();
         }
-        Ok(was_busy)
+        Ok(has_marked || hashes)
     }
 
     /// True when everything up to the sweep's revision is marked and hashed.
@@ -126,7 +134,7 @@ impl Core {
             state,
             garbage: &self.garbage,
             open: self.open.as_ref(),
-            step_records: self.engine.config.compaction_step_changes,
+            step_records: self.engine.config.batch_bytes / BATCH_BYTES_PER_HASHED_RECORD,
         };
         if let Progress::Ended(compaction, hash) = self.hashing.step(&inputs) {
             self.engine.compactions.lock().finish(compaction, hash);
@@ -153,7 +161,9 @@ impl Core {
     /// nothing is done, and the end of the batch wakes the maintainer.
     fn sweep_tombstones(&mut self, state: &State, changes: u64) -> Result<bool, FileError> {
         let mut next = self.sweep.next_tombstone;
-        let end = self.sweep.tombstone_end.min(next.saturating_add(changes));
+        // This scan cuts off the history behind it, so it waits while the other scan has stopped for a hash.
+        let end = self.sweep.tombstone_end.min(self.sweep.next_replacing);
+        let end = end.min(next.saturating_add(changes));
         if next >= end {
             return Ok(false);
         }
@@ -174,7 +184,7 @@ impl Core {
         }
         let Some(mut writer) = self.engine.writer.try_take() else { return Ok(false) };
         prune(&mut writer, &deleted);
-        writer.history.cut_off_before(next.min(self.sweep.next_replacing));
+        writer.history.cut_off_before(next);
         self.engine.update(|state| State {
             tree: writer.tree.clone(),
             history: writer.history.clone(),

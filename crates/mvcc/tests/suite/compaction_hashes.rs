@@ -9,7 +9,7 @@ use kvorum_types::KeyRange;
 use crate::support::{Files, Random, Rig, random_value};
 
 fn filled(key_count: u64) -> Rig {
-    let mut rig = Rig::new(Config { compaction_step_changes: 64, ..Config::default() });
+    let mut rig = Rig::new(Config { batch_bytes: 64 * 128, ..Config::default() });
     (0..key_count).for_each(|number| _ = rig.put(&format!("key{number}"), b"value"));
     rig.seal();
     rig
@@ -47,6 +47,24 @@ fn a_compaction_of_ten_times_the_keys_takes_as_many_steps_and_reads_nothing() {
         step_count
     });
     assert_eq!(many, few);
+}
+
+/// Regression test: the pause between two batches of a compaction also followed each step of the hash.
+#[test]
+fn the_first_compaction_after_a_start_does_not_pause_for_each_batch_of_the_store() {
+    let compaction_pause = Duration::from_secs(1);
+    let mut rig =
+        Rig::new(Config { compaction_step_changes: 10, compaction_pause, ..Config::default() });
+    (0..10_000).for_each(|number| _ = rig.put(&format!("key{number}"), b"value"));
+    rig.compact();
+    let mut rig = rig.reopened();
+    let revision = rig.put("key0", b"new").main;
+    rig.compact();
+    let mut now = Duration::ZERO;
+    while !rig.reader().is_swept(revision) {
+        now += rig.maintainer.step(now).unwrap().pause.unwrap_or_default();
+    }
+    assert!(now < 10 * compaction_pause, "{now:?}");
 }
 
 #[test]

@@ -41,6 +41,7 @@ impl World {
         let world = self.clone();
         self.spawn_on_each_run(move |machine, member| {
             let endpoint = Endpoint::of(&world, machine, &member);
+            member.reader().store().hash_compactions();
             let checker = Checker { endpoint, member, diverged };
             async move { join(checker.run_rounds(), checker.run_self_checks()).await.0 }.boxed()
         });

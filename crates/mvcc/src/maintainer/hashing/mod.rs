@@ -35,15 +35,16 @@ use crate::state::State;
 use crate::view::View;
 
 /// The hashes that the running sweep has yet to compute, and the digests of all segments.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Hashing {
     /// The oldest compaction first.
     jobs: VecDeque<Job>,
-    by_serial: HashMap<u64, SegmentDigest>,
+    /// Shared with a [fork](crate::Fork) until they change.
+    by_serial: HashMap<u64, Arc<SegmentDigest>>,
 }
 
 /// The hash of one compaction. All positions are change numbers.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Job {
     compaction: Compaction,
     /// The ends of the kept part and of the recent part.
@@ -104,7 +105,7 @@ impl Hashing {
         if let Some(digest) =
             self.by_serial.get_mut(&segment.file.serial).filter(|_| !slot.is_tombstone)
         {
-            digest.set_dead(slot);
+            Arc::make_mut(digest).set_dead(slot);
         }
     }
 
@@ -127,7 +128,7 @@ impl Hashing {
             };
             let digest = self.by_serial.entry(segment.file.serial).or_default();
             let record_count = if !digest.is_loaded(segment) {
-                if !load(digest, segment, inputs.open) {
+                if !load(Arc::make_mut(digest), segment, inputs.open) {
                     return Progress::Ended(job.compaction, None);
                 }
                 segment.slots.last().ordinal as usize
@@ -148,20 +149,22 @@ impl Job {
     fn add_kept(
         &mut self,
         segment: &Segment,
-        digest: &mut SegmentDigest,
+        digest: &mut Arc<SegmentDigest>,
         garbage: &Garbage,
         records_max: usize,
     ) -> usize {
         let last = segment.slots.last();
         let first_recent = segment.slots.starting_at(self.kept_end).next();
-        digest.cover(first_recent.map_or(last.ordinal, |slot| slot.ordinal - 1));
-        if let Some(root) = digest.root() {
+        let kept_count = first_recent.map_or(last.ordinal, |slot| slot.ordinal - 1);
+        if let Some(root) = digest.root(kept_count) {
             self.digest = self.digest.then(root);
             self.next_change = self.kept_end.min(last.change + 1);
             return 1;
         }
         let group_count_max = records_max.div_ceil(GROUP_RECORDS as usize);
         let is_dead = garbage.dead_in(segment);
+        let digest = Arc::make_mut(digest);
+        digest.cover(kept_count);
         digest.refresh(segment, is_dead, group_count_max) * GROUP_RECORDS as usize
     }
 

@@ -1,4 +1,4 @@
-//! What one segment adds to the hashes of compactions.
+//! One segment's part of the hashes of compactions.
 //!
 //! ```text
 //!   level 2                  [ root ]                     The root is the digest of all puts that are still live. When
@@ -19,7 +19,7 @@ use crate::segment::{KeyTable, Segment, Slot};
 pub(super) const GROUP_RECORDS: u32 = 32;
 
 /// The checksums of a segment's records, and the digest of its live puts up to some record.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct SegmentDigest {
     /// The CRC-32C of each record, from the key table.
     checksums: Vec<u32>,
@@ -61,6 +61,7 @@ impl SegmentDigest {
 
     /// Extends the tree to the first `count` records.
     pub fn cover(&mut self, count: u32) {
+        assert!(count >= self.covered_count, "compactions only advance: {count} records");
         if count > self.covered_count {
             self.stale_groups
                 .extend(self.covered_count / GROUP_RECORDS..count.div_ceil(GROUP_RECORDS));
@@ -75,10 +76,11 @@ impl SegmentDigest {
         }
     }
 
-    /// The digest of the covered puts that are live. None until all stale groups are [refreshed](SegmentDigest::refresh).
-    pub fn root(&self) -> Option<Digest> {
+    /// The digest of the live puts among the first `count` records. None until the tree covers them, and all stale groups are
+    /// [refreshed](SegmentDigest::refresh).
+    pub fn root(&self, count: u32) -> Option<Digest> {
         let root = self.levels.last().map_or(Digest::default(), |top| top[0]);
-        self.stale_groups.is_empty().then_some(root)
+        (self.covered_count == count && self.stale_groups.is_empty()).then_some(root)
     }
 
     /// Computes at most `group_count_max` stale groups, and the nodes above them. Returns the number of these groups.

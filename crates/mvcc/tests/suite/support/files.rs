@@ -25,6 +25,7 @@ pub struct Files {
 pub fn fresh(options: Config) -> (Files, Opened) {
     let files = Files::new(options);
     let opened = create(&files.directory);
+    opened.store.reader().hash_compactions();
     (files, opened)
 }
 
@@ -56,7 +57,9 @@ impl Files {
 
     /// Opens a store by the encoded form of a listing.
     pub fn open(&self, listing: &Listing) -> Opened {
-        open(&self.directory, &Listing::decode(&listing.encode()).unwrap()).unwrap()
+        let opened = open(&self.directory, &Listing::decode(&listing.encode()).unwrap()).unwrap();
+        opened.store.reader().hash_compactions();
+        opened
     }
 
     /// Restores a store from exported blocks.
