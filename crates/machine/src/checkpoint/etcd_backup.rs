@@ -47,7 +47,7 @@ enum Stage {
     History {
         writer: DatabaseWriter,
         view: View,
-        export: Export,
+        export: Box<Export>,
         etcd_state: Box<EtcdState>,
         last_revision: i64,
     },
@@ -118,7 +118,7 @@ impl EtcdBackupWriter {
         Ok(Stage::History {
             writer: DatabaseWriter::new(file),
             view: pin.view.clone(),
-            export: pin.view.export(),
+            export: Box::new(pin.view.export()),
             etcd_state: Box::new(etcd_state),
             last_revision: 0,
         })
