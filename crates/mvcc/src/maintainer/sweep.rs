@@ -130,11 +130,14 @@ impl Core {
     }
 
     fn continue_hash(&mut self, state: &State) {
+        let config = &self.engine.config;
+        // A step hashes at least as many records as it marks, so that the hashes keep up with the compactions.
+        let step_records = config.batch_bytes / BATCH_BYTES_PER_HASHED_RECORD;
         let inputs = Inputs {
             state,
             garbage: &self.garbage,
             open: self.open.as_ref(),
-            step_records: self.engine.config.batch_bytes / BATCH_BYTES_PER_HASHED_RECORD,
+            step_records: step_records.max(config.compaction_step_changes),
         };
         if let Progress::Ended(compaction, hash) = self.hashing.step(&inputs) {
             self.engine.compactions.lock().finish(compaction, hash);

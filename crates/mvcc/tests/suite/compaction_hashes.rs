@@ -9,7 +9,9 @@ use kvorum_types::KeyRange;
 use crate::support::{Files, Random, Rig, random_value};
 
 fn filled(key_count: u64) -> Rig {
-    let mut rig = Rig::new(Config { batch_bytes: 64 * 128, ..Config::default() });
+    // A step hashes 64 records.
+    let config = Config { batch_bytes: 8 << 10, compaction_step_changes: 64, ..Config::default() };
+    let mut rig = Rig::new(config);
     (0..key_count).for_each(|number| _ = rig.put(&format!("key{number}"), b"value"));
     rig.seal();
     rig
