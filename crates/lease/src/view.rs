@@ -171,7 +171,8 @@ mod tests {
     /// A change that is missed here would be missing from a backup.
     #[test]
     fn the_changes_are_those_that_a_comparison_of_all_leases_finds() {
-        let (mut random, mut table) = (Random::new(90), Table::new());
+        let mut random = Random::new(90);
+        let mut table = Table::new();
         for round in 0..400 {
             let older = table.view();
             for _ in 0..[1, 3, 40, 600][random.below(4) as usize] {

@@ -13,7 +13,7 @@ use crate::view::View;
 
 /// The most marks that an export carries: two days with a write in every second, in less than 1 MiB. Older revisions
 /// have no time in the copy.
-const EXPORTED_MAX: usize = 200_000;
+pub(crate) const EXPORTED_MAX: usize = 200_000;
 
 /// The changes from this main revision up to that of the next mark were made in one second.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]

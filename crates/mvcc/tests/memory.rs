@@ -66,7 +66,8 @@ fn measure(key_count: u64) -> Figures {
 #[test]
 fn a_key_takes_under_60_bytes_and_deleting_it_adds_under_a_quarter() {
     const FEW_KEYS: usize = 30_000;
-    let (few, many) = (measure(FEW_KEYS as u64), measure(10 * FEW_KEYS as u64));
+    let few = measure(FEW_KEYS as u64);
+    let many = measure(10 * FEW_KEYS as u64);
     // The difference leaves out the buffers, whose size is fixed.
     let per_key = |of: fn(&Figures) -> usize| of(&many).saturating_sub(of(&few)) / (9 * FEW_KEYS);
     let rest_bytes = per_key(|it| it.rest_bytes);

@@ -272,7 +272,8 @@ mod tests {
         assert_eq!(mains(3, 1200).0[..40], [3; 40], "a revision of four steps is read to its end");
         assert_eq!(mains(4, 150), (vec![4; 2], 4));
         assert_eq!(mains(4, 1 << 20), (vec![4, 4, 5], 5));
-        let (mut from, mut counts) = (Revision::new(3, 0), Vec::new());
+        let mut from = Revision::new(3, 0);
+        let mut counts = Vec::new();
         while from.main == 3 {
             let part = Run::read(&view, from, 650).unwrap();
             assert!(part.is_part());

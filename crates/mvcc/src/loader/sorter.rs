@@ -277,7 +277,9 @@ mod tests {
             let mut keys: Vec<Vec<u8>> = (0..3000).map(|_| random_key(&mut random)).collect();
             keys[..1000].sort();
             let mut sorter = Sorter::new(partition_bytes);
-            let (mut model, mut expected, mut replaced) = (BTreeMap::new(), Vec::new(), Vec::new());
+            let mut model = BTreeMap::new();
+            let mut expected = Vec::new();
+            let mut replaced = Vec::new();
             for (key, change) in keys.into_iter().zip(0..) {
                 let head = Head::live(change as i64 + 2, 2, 1, change, 7);
                 sorter.push(&key, head, random.chance(15), |old, new| replaced.push((old, new)));

@@ -13,13 +13,10 @@ use parking_lot::Mutex;
 use super::pack::{BlockFill, PackLimits};
 use crate::sealed::Sealed;
 use crate::segment::{Seal, Segment};
-use crate::timeline::TimeMark;
-
-/// The most time marks that a snapshot carries, as many as a backup does.
-const MARKS_MAX: usize = 200_000;
+use crate::timeline::{EXPORTED_MAX, TimeMark};
 
 /// A segment's marks are cached only if it has this many records for each, so they take at most a quarter of a byte a record.
-/// Other segments are visited for their marks, which ends after this many times [`MARKS_MAX`] records.
+/// Other segments are visited for their marks, which ends after this many times [`EXPORTED_MAX`] records.
 const RECORDS_PER_MARK_MIN: usize = 64;
 
 /// The blocks and the time marks of consecutive changes.
@@ -67,7 +64,7 @@ impl OutlineCache {
             let outline = self.of_segment(sealed, segment, first_change);
             sum.block_count += outline.block_count;
             sum.block_bytes += outline.block_bytes;
-            if mark_count <= MARKS_MAX {
+            if mark_count <= EXPORTED_MAX {
                 let marks = match outline.marks.is_empty() {
                     true => self.measure(sealed, segment, first_change).marks,
                     false => outline.marks.clone(),
@@ -80,7 +77,7 @@ impl OutlineCache {
         sum.marks = newest_first.into_iter().rev().flatten().collect();
         sum.marks.dedup_by_key(|mark| mark.seconds);
         let timeless_count = sum.marks.iter().take_while(|mark| mark.seconds == 0).count();
-        sum.marks.drain(..timeless_count.max(sum.marks.len().saturating_sub(MARKS_MAX)));
+        sum.marks.drain(..timeless_count.max(sum.marks.len().saturating_sub(EXPORTED_MAX)));
         sum
     }
 

@@ -60,7 +60,8 @@ fn steps_of(rig: &Rig, read: impl FnOnce(&View)) -> u64 {
 /// Asserts that a read takes about as many steps among ten times the keys. The tree has one more level then, and steps are
 /// counted in batches.
 fn assert_steps_do_not_grow(steps_among: impl Fn(u64) -> u64) {
-    let (few, many) = (steps_among(FEW_KEYS), steps_among(10 * FEW_KEYS));
+    let few = steps_among(FEW_KEYS);
+    let many = steps_among(10 * FEW_KEYS);
     assert!(many <= 2 * few + 128, "{few} steps, then {many}");
 }
 
@@ -122,7 +123,8 @@ fn a_read_passes_over_deleted_keys_in_both_directions() {
 fn a_filter_by_revision_costs_the_keys_that_pass() {
     assert_steps_do_not_grow(|key_count| {
         let rig = filled(key_count);
-        let (oldest, newest) = (0..=11, rig.view().revision() - 9..=i64::MAX);
+        let oldest = 0..=11;
+        let newest = rig.view().revision() - 9..=i64::MAX;
         steps_of(&rig, |view| {
             for selection in [
                 Selection { mod_revisions: oldest.clone(), ..Selection::default() },

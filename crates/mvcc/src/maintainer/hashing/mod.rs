@@ -1,6 +1,6 @@
 //! Computes the hash of each compaction while it is swept.
 //!
-//! What a compaction drops cannot be hashed afterwards. Like etcd, a member therefore hashes the history at a compaction's
+//! The records that a compaction drops cannot be hashed afterwards. Like etcd, a member therefore hashes the history at a compaction's
 //! revision while it is still there, and members compare these hashes. For a compaction to revision C after one to P, the
 //! [hash](crate::hash) covers two parts:
 //!
