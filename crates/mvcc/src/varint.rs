@@ -26,7 +26,7 @@ pub(crate) fn put_bytes(into: &mut impl BufMut, bytes: &[u8]) {
 }
 
 /// Takes a varint from the front of `from`. None if it is truncated or too large.
-#[inline]
+#[inline(always)]
 pub(crate) fn take(from: &mut &[u8]) -> Option<u64> {
     // Most are lengths of records, with one or two bytes.
     let (value, rest) = match *from {

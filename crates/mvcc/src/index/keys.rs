@@ -144,9 +144,12 @@ impl Keys {
 
     /// Finds a key: `Ok` with its position, or `Err` with the position to insert it at.
     pub fn search(&self, key: &[u8]) -> Result<usize, usize> {
-        let Some(rest) = key.strip_prefix(self.prefix()) else {
-            return Err(if key < self.prefix() { 0 } else { self.len() });
-        };
+        let (beginning, rest) = key.split_at(self.prefix_bytes.min(key.len()));
+        match compare(beginning, self.prefix()) {
+            Ordering::Less => return Err(0),
+            Ordering::Equal => {}
+            Ordering::Greater => return Err(self.len()),
+        }
         let mut low = 0;
         let mut high = self.len();
         while low < high {

@@ -33,7 +33,7 @@ pub(super) enum Node {
 }
 
 /// The children in order. Separator `i` is above all keys of child `i`, and not above any key of child `i + 1`.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(super) struct Branch {
     /// Shared with the copies of this branch that have the same children.
     separators: Arc<Keys>,
@@ -73,6 +73,19 @@ impl SharedNode {
 impl Clone for SharedNode {
     fn clone(&self) -> SharedNode {
         SharedNode::new(self.node.clone())
+    }
+}
+
+impl Clone for Branch {
+    fn clone(&self) -> Branch {
+        self.prefetch_reference_counts();
+        Branch { separators: self.separators.clone(), children: self.children.clone() }
+    }
+}
+
+impl Drop for Branch {
+    fn drop(&mut self) {
+        self.prefetch_reference_counts();
     }
 }
 
@@ -149,6 +162,13 @@ impl Branch {
             let middle = lower.len() / 2;
             self.split_child_at(place, middle);
         }
+    }
+
+    /// Brings the reference counts of all children into the processor's cache. Plain reads wait for memory side by side, while
+    /// the atomic updates that follow would wait one after the other.
+    fn prefetch_reference_counts(&self) {
+        let counts = self.children.iter().map(|child| Arc::strong_count(&child.shared));
+        std::hint::black_box(counts.sum::<usize>());
     }
 
     fn split_child_at(&mut self, place: usize, split_place: usize) {
