@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use crate::threads::Threads;
+
 /// The limits and intervals of a store. The defaults are meant for production; tests use smaller values.
 ///
 /// It can gain fields, because programs that embed a member never see it: they pass [`Options`](crate::Options).
@@ -38,6 +40,8 @@ pub struct Config {
     /// The pause after each maintenance step except write-behind, as a multiple of the step's duration. With 2,
     /// maintenance uses at most a third of a core and of the disk.
     pub maintenance_rest: u32,
+    /// The threads that build the index at a start, and from a full snapshot.
+    pub index_threads: Threads,
 }
 
 impl Default for Config {
@@ -55,6 +59,7 @@ impl Default for Config {
             compaction_step_changes: 4096,
             compaction_pause: Duration::ZERO,
             maintenance_rest: 2,
+            index_threads: Threads::default(),
         }
     }
 }

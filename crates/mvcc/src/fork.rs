@@ -73,8 +73,8 @@ impl Fork {
         let directory = &sealed.source.directory;
         let new_segments = listing.segments.strip_prefix(sealed.listing().segments.as_slice());
         let new_segments = new_segments.expect("the listing continues the fork");
-        let mut loader = Loader::after(state, garbage.clone(), leased, listing);
-        loader.apply(directory, new_segments, on_indexed)?;
+        let mut loader = Loader::after(state, garbage.clone(), leased);
+        loader.apply(directory, listing, new_segments, on_indexed)?;
         Ok(start(directory, listing, loader, Some(progress.clone())))
     }
 }

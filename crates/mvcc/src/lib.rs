@@ -1,5 +1,5 @@
 //! Internal to kvorum: a multi-version key-value store, with index, segments, views, write transactions, compaction and
-//! history hash. This crate must never know of leases, permissions, sockets or async code, and has no clock and no threads.
+//! history hash. This crate must never know of leases, permissions, sockets or async code, and has no clock and starts no threads.
 //!
 //! # Model
 //!
@@ -38,6 +38,7 @@ mod config;
 mod digest;
 mod error;
 mod record;
+mod threads;
 mod varint;
 
 mod segment;
@@ -118,6 +119,7 @@ pub use segment::{KeptFiles, Listing, Revisions, SegmentDirectory};
 pub use store::{Opened, Store};
 pub use store_reader::{Sizes, StoreReader};
 pub use stream::{Export, HistoryPacker, OutlineCache, Splice, changes_in, check_block};
+pub use threads::{RunOnThreads, Threads};
 pub use timeline::TimeMark;
 pub use txn::{Committed, WriteTxn, Written};
 pub use txn_point::TxnPoint;

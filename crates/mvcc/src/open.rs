@@ -7,7 +7,7 @@ use crate::engine::Engine;
 use crate::error::FileError;
 use crate::hub::Hub;
 use crate::index::History;
-use crate::loader::Loader;
+use crate::loader::{Loader, rebuild};
 use crate::maintainer::{Core, Maintainer, SweepProgress};
 use crate::sealed::Sealed;
 use crate::segment::{Listing, Revisions, SegmentDirectory, SegmentSet};
@@ -23,13 +23,14 @@ pub fn open(directory: &SegmentDirectory, listing: &Listing) -> Result<Opened, F
     open_with_progress(directory, listing, |_| {})
 }
 
-/// Like [`open`]. Calls `on_indexed` with the number of records indexed so far, which ends at [`Listing::record_count`].
+/// Like [`open`]. From time to time it calls `on_indexed` with the number of records indexed so far, which ends at
+/// [`Listing::record_count`].
 pub fn open_with_progress(
     directory: &SegmentDirectory,
     listing: &Listing,
     on_indexed: impl FnMut(u64),
 ) -> Result<Opened, FileError> {
-    Ok(start(directory, listing, Loader::load(directory, listing, on_indexed)?, None))
+    Ok(start(directory, listing, rebuild(directory, listing, on_indexed)?, None))
 }
 
 /// Creates an empty store, at revision 1.
@@ -44,7 +45,7 @@ pub(crate) fn start(
     loader: Loader,
     progress: Option<SweepProgress>,
 ) -> Opened {
-    let Loader { tree, history, segments, garbage, leased, .. } = loader;
+    let Loader { tree, history, segments, garbage, leased } = loader;
     let next = listing.next_change;
     let Revisions { revision, compact_revision, deletions_after } = listing.revisions;
     let history = history.unwrap_or_else(|| History::starting_at(next));

@@ -42,7 +42,7 @@ impl Restore {
         let mut dropped_count = u64::from(seal.record_count);
         let mut outcome = Ok(());
         if let Some(file) = from.file(seal.serial)? {
-            if let Ok((segment, table)) = Segment::load(file.clone(), seal, None, |_| Ok(())) {
+            if let Ok((segment, table)) = Segment::load(file.clone(), seal, |_| Ok(())) {
                 return self.salvage_records(&segment, &table, from, losses);
             }
             scan_frames(&file, seal, |slot, record| {

@@ -30,9 +30,6 @@ use crate::peers::messages::{codec, compression};
 const ACK_INTERVAL: Duration = Duration::from_secs(1);
 const _: () = assert!(2 * ACK_INTERVAL.as_millis() < super::snapshot_send::SILENCE_MAX.as_millis());
 
-/// The number of records that are indexed between two updates of the progress.
-const RECORDS_PER_UPDATE: u64 = 256;
-
 /// A snapshot needs the disk space that its sender reports, plus a margin of `1 / SPARE_PART`.
 const SPARE_PART: u64 = 8;
 
@@ -308,7 +305,7 @@ async fn finish(
             }
             if indexed_count == record_count {
                 reception.record(progress(CatchUpStage::Switch, 0, record_count));
-            } else if indexed_count.is_multiple_of(RECORDS_PER_UPDATE) {
+            } else {
                 reception.record(progress(CatchUpStage::Index, indexed_count, record_count));
             }
         });

@@ -155,8 +155,8 @@ impl CheckpointReceiver {
         self.finish_with(|_, _| {})
     }
 
-    /// Like [`CheckpointReceiver::finish`]. Calls `on_indexed` with the number of records indexed so far, and the number of all.
-    /// The first call, with 0, comes when the segments are durable.
+    /// Like [`CheckpointReceiver::finish`]. From time to time it calls `on_indexed` with the number of records indexed so far, and
+    /// the number of all. The first call, with 0, comes when the segments are durable.
     pub fn finish_with(
         mut self,
         on_indexed: impl FnMut(u64, u64),

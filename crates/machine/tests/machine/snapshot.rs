@@ -501,7 +501,7 @@ fn a_snapshot_begins_without_a_visit_to_the_records() {
 }
 
 #[test]
-fn a_receiver_reports_each_record_that_it_indexes() {
+fn a_receiver_reports_its_progress_after_reading_and_after_sorting() {
     let mut fixture = Fixture::new();
     for number in 0..5 {
         fixture.put(&format!("key{number}"), "value").unwrap();
@@ -513,7 +513,7 @@ fn a_receiver_reports_each_record_that_it_indexes() {
     receiver
         .finish_with(|indexed_count, all_count| reports.push((indexed_count, all_count)))
         .unwrap();
-    assert_eq!(reports, [0, 1, 2, 3, 4, 5].map(|indexed_count| (indexed_count, 5)));
+    assert_eq!(reports, [0, 2, 5].map(|indexed_count| (indexed_count, 5)));
 }
 
 #[test]
@@ -535,7 +535,7 @@ fn an_increment_to_ten_times_the_keys_indexes_only_its_own_records() {
         receiver.write(&reader.read_at(0, usize::MAX).unwrap()).unwrap();
         let mut reports = Vec::new();
         let received = receiver.finish_with(|count, all_count| reports.push((count, all_count)));
-        assert_eq!(reports, [(0, 2), (1, 2), (2, 2)]);
+        assert_eq!(reports, [(0, 2), (2, 2)]);
         follower.machine.install(received.unwrap()).unwrap();
         assert_eq!(state(&follower.machine), state(&leader.machine));
         assert_eq!(state(&follower.reopen().unwrap().machine), state(&leader.machine));

@@ -76,6 +76,7 @@ impl From<Options> for Config {
             compaction_step_changes: options.compaction_step_changes,
             compaction_pause: options.compaction_pause,
             maintenance_rest: options.maintenance_rest,
+            ..Config::default()
         }
     }
 }

@@ -35,10 +35,19 @@ impl TreeBuilder {
         }
     }
 
-    pub fn finish(mut self) -> Tree {
-        if !self.heads.is_empty() {
-            self.finish_leaf();
+    /// Adds the keys of another builder, which all sort after those of this one.
+    pub fn append(&mut self, mut later: TreeBuilder) {
+        self.finish_leaf();
+        later.finish_leaf();
+        let mut leaves = later.leaves.into_iter();
+        if let Some((_, first)) = leaves.next() {
+            self.push_leaf(first);
         }
+        self.leaves.extend(leaves);
+    }
+
+    pub fn finish(mut self) -> Tree {
+        self.finish_leaf();
         let mut level = self.leaves;
         while level.len() > 1 {
             level = branches_above(level);
@@ -60,20 +69,29 @@ impl TreeBuilder {
     }
 
     fn finish_leaf(&mut self) {
+        if self.heads.is_empty() {
+            return;
+        }
         let keys = Keys::of((0..self.heads.len()).map(|place| self.key(place)));
         let of_key = |(key, row): (Key<'_>, &[u64; HEAD_COLUMNS])| {
             Summary::of(key.len(), Head::from_row(*row))
         };
         let summary = keys.iter().zip(&self.heads).map(of_key).sum();
-        let separator = match self.leaves.last().map(|(_, before)| before.node()) {
-            Some(Node::Leaf(before)) => separator(before.keys.get(before.len() - 1), keys.get(0)),
-            Some(Node::Branch(_)) | None => Vec::new(),
-        };
         let leaf = Leaf { keys: Arc::new(keys), heads: Heads::of(&self.heads) };
-        self.leaves.push((separator, Subtree::with_summary(Node::Leaf(leaf), summary)));
+        self.push_leaf(Subtree::with_summary(Node::Leaf(leaf), summary));
         self.key_bytes.clear();
         self.key_ends.clear();
         self.heads.clear();
+    }
+
+    fn push_leaf(&mut self, leaf: Subtree) {
+        let separator = match (self.leaves.last().map(|(_, before)| before.node()), leaf.node()) {
+            (Some(Node::Leaf(before)), Node::Leaf(next)) => {
+                separator(before.keys.get(before.len() - 1), next.keys.get(0))
+            }
+            _ => Vec::new(),
+        };
+        self.leaves.push((separator, leaf));
     }
 }
 

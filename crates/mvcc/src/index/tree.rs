@@ -395,7 +395,14 @@ mod tests {
             if step % 1500 == 0 {
                 if step % 6000 == 3000 {
                     let mut builder = TreeBuilder::default();
-                    model.iter().for_each(|(key, head)| builder.push(key.as_slice().into(), *head));
+                    let mut part = TreeBuilder::default();
+                    for (key, head) in &model {
+                        while random.chance(1) {
+                            builder.append(std::mem::take(&mut part));
+                        }
+                        part.push(key.as_slice().into(), *head);
+                    }
+                    builder.append(part);
                     tree = builder.finish();
                 }
                 check(&tree, &model, &mut random);

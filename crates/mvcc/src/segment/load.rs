@@ -20,12 +20,10 @@ use crate::record::Record;
 const SCAN_BYTES: usize = 4 << 10;
 
 impl Segment {
-    /// Opens a segment, and returns its key table too, whose entries it visits on the way. It shares `known`, the dictionary of another segment, if it has
-    /// the same one.
+    /// Opens a segment, and returns its key table too, whose entries it visits on the way.
     pub fn load(
         file: Arc<SegmentFile>,
         seal: &Seal,
-        known: Option<&Arc<Dictionary>>,
         mut visit: impl FnMut(&KeyEntry<'_>) -> Result<(), FileError>,
     ) -> Result<(Segment, KeyTable), FileError> {
         let damaged = |what| FileError::corrupt(format!("segment {}: {what}", seal.serial));
@@ -43,11 +41,19 @@ impl Segment {
             return Err(damaged("the key table is malformed"));
         }
         let dictionary = table.dictionary.as_ref().map(|(offset, bytes)| {
-            let shared = known.filter(|known| known.bytes() == bytes).cloned();
-            let dictionary = shared.or_else(|| Dictionary::new(bytes.clone()));
+            let dictionary = Dictionary::new(bytes.clone());
             dictionary.map(|found| (*offset, found)).ok_or_else(|| damaged("malformed dictionary"))
         });
         Ok((Segment { file, slots, dictionary: dictionary.transpose()?, seal: Some(*seal) }, table))
+    }
+
+    /// Uses the dictionary of another segment in place of its own copy, if the two are equal.
+    pub fn share_dictionary(&mut self, other: &Arc<Dictionary>) {
+        if let Some((_, own)) = &mut self.dictionary
+            && own.bytes() == other.bytes()
+        {
+            *own = other.clone();
+        }
     }
 }
 

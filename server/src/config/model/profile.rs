@@ -10,10 +10,12 @@
 //! | requests that wait for their outcome | 64 MiB | 8 MiB |
 //! | idle buffers | 64 MiB | 2 MiB |
 //! | threads for clients | half of the cores | 1 |
+//! | threads that build the index | the cores, up to 8 | 1 |
 //! | allocator | policy `balanced`, its own number of arenas | policy `compact`, 1 arena, no threads of its own |
 //!
 //! A profile only changes defaults: a flag, a variable or a key of the configuration file wins.
 
+use std::num::NonZero;
 use std::str::FromStr;
 use std::thread;
 
@@ -25,6 +27,9 @@ use crate::config::flags::settings::Settings;
 use crate::config::flags::table::PROFILE;
 
 const MIB: usize = 1 << 20;
+
+/// Each thread that builds the index holds a key table and its sorted copy, which is about 20 MiB.
+const INDEX_THREADS_MAX: usize = 8;
 
 /// A set of defaults for a kind of machine.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -79,6 +84,8 @@ pub(crate) struct Sizes {
     pub(crate) pool_bytes: usize,
     /// Threads that serve clients.
     pub(crate) client_thread_count: usize,
+    /// Threads that build the index at a start, and from a full snapshot.
+    pub(crate) index_thread_count: usize,
 }
 
 impl Profile {
@@ -127,15 +134,28 @@ impl Sizes {
             held_bytes_max: self.held_bytes,
             compaction_step_changes: config.compaction_batch_limit,
             compaction_pause: config.compaction_sleep_interval,
+            index_threads: kvorum_mvcc::Threads::new(self.index_thread_count, run_on_threads),
             ..kvorum_mvcc::Config::default()
         }
     }
+}
+
+/// Calls `work` on this thread and on `thread_count - 1` new ones, and waits for all of them.
+fn run_on_threads(thread_count: usize, work: &(dyn Fn() + Sync)) {
+    thread::scope(|scope| {
+        for _ in 1..thread_count {
+            // If the system refuses a thread, the others do its share.
+            let _ = thread::Builder::new().name("kvorum-index".into()).spawn_scoped(scope, work);
+        }
+        work();
+    });
 }
 
 fn standard(request_bytes_max: usize) -> Sizes {
     let wal = kvorum_wal::Options::default();
     let mvcc = kvorum_mvcc::Config::default();
     let consensus = kvorum_consensus::Limits::default();
+    let core_count = thread::available_parallelism().map_or(1, NonZero::get);
     Sizes {
         segment_bytes: request_bytes_max.saturating_mul(2).max(32 * MIB) as u64,
         log_tail_bytes: wal.tail_bytes,
@@ -150,8 +170,8 @@ fn standard(request_bytes_max: usize) -> Sizes {
         held_bytes: mvcc.held_bytes_max,
         request_bytes: consensus.bytes,
         pool_bytes: 64 * MIB,
-        client_thread_count: thread::available_parallelism()
-            .map_or(1, |cores| cores.get().div_ceil(2)),
+        client_thread_count: core_count.div_ceil(2),
+        index_thread_count: core_count.min(INDEX_THREADS_MAX),
     }
 }
 
@@ -172,6 +192,7 @@ fn small(request_bytes_max: usize) -> Sizes {
         request_bytes: 8 * MIB,
         pool_bytes: 2 * MIB,
         client_thread_count: 1,
+        index_thread_count: 1,
     }
 }
 
