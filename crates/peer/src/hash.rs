@@ -20,8 +20,11 @@ use super::PeerTransport;
 use super::pipe::{PeerRx, PeerTx};
 use crate::exchange::{exchange, invalid, receive, send};
 
-/// Time limit for the reply: hashing much data takes a while.
+/// Time limit for each message, without the time for hashing.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// A member may take this many times as long for its hash as the member that asks has taken for the same data.
+const SLOWNESS_MAX: u32 = 4;
 
 /// Time limit for a report, once the connection is open.
 const REPORT_TIME_MAX: Duration = Duration::from_secs(2);
@@ -47,14 +50,15 @@ pub async fn ask_report(
     timeout(time_max, asking).await?
 }
 
-/// Asks a member for the hash of its history up to a revision.
+/// Asks a member for the hash of its history up to a revision. `own_took` is the time that the caller's hash has taken.
 pub async fn ask_hash(
     transport: &PeerTransport,
     member: &Member,
     revision: i64,
+    own_took: Duration,
 ) -> io::Result<HashReply> {
     let (mut tx, mut rx) = transport.connect(member.id, &member.peer_urls, Channel::Hash).await?;
-    timeout(ANSWER_TIME_MAX, ask(&mut tx, &mut rx, revision)).await?
+    timeout(ANSWER_TIME_MAX + SLOWNESS_MAX * own_took, ask(&mut tx, &mut rx, revision)).await?
 }
 
 /// Sends the request on a connection after its handshake.

@@ -6,13 +6,13 @@
 //! | | etcd | here |
 //! |---|---|---|
 //! | periodic check | alarm for the first member unlike the leader | alarm for the members unlike the majority |
-//! | hashed after a compaction | what was written since the one before, while compacting | all that is left |
 //! | compactions checked | the last ten, until one was compared on all members | the last one |
 //!
-//! A difference in history that a compaction has removed, which nobody can read any more, is therefore not found here.
-//! Each check hashes all data that is left, on every member; etcd's check costs little on top of the compaction.
+//! The check after a compaction reads no data: it compares the hashes that the compaction has computed on each member. The other
+//! checks read all data on every member.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -20,16 +20,15 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use kvorum_machine::{Alarm, AlarmKind, Member};
 use kvorum_mvcc::{HashResult, Read};
-use kvorum_peer::{CoreMember, PeerRx, PeerTransport, PeerTx, answer_hash, ask_hash};
-use kvorum_policy::hashes::{Answer, Committed, Round};
+use kvorum_peer::{CoreMember, PeerRx, PeerTransport, PeerTx, answer_hash, ask_hash, ask_report};
+use kvorum_policy::hashes::{Answer, Committed, Round, SELF_CHECK_INTERVAL};
 use kvorum_proto::admin::{CompareResponse, MemberData};
 use kvorum_proto::api::etcdserverpb::alarm_request::AlarmAction;
 use kvorum_proto::api::etcdserverpb::{AlarmRequest, AlarmType};
 use kvorum_proto::entry::CommandKind;
-use kvorum_proto::peer::{HashReply, Report, ReportRequest};
+use kvorum_proto::peer::{CompactionHash, HashReply, Report, ReportRequest};
 use kvorum_types::MemberId;
 use prost::Message;
-use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, error, info, warn};
 
@@ -42,6 +41,15 @@ const CATCH_UP_INTERVAL: Duration = Duration::from_millis(10);
 
 /// In a request for a hash, this revision stands for the newest one.
 const NEWEST: i64 = 0;
+
+/// The hashes that a round compares.
+#[derive(Clone, Copy)]
+enum Hashes {
+    /// Each member reads all its data, up to the newest revision of the member that asks.
+    OfAllData,
+    /// Each member has kept the hash of the compaction at this revision, unless it has restarted since.
+    OfCompaction(i64),
+}
 
 /// Counters behind [`CorruptionStats`].
 #[derive(Debug, Default)]
@@ -75,12 +83,9 @@ pub(crate) async fn watch(
     checks: CorruptionChecks,
     done: Arc<ChecksDone>,
 ) {
-    // Each check reads all data on every member, so the two kinds take turns.
-    let turn = Mutex::new(());
     let periodically = async {
         while let Some(interval) = checks.interval {
             sleep(interval).await;
-            let _turn = turn.lock().await;
             if member.status().is_leader
                 && let Some((round, corrupt)) = check_newest(&member, &transport).await
                 && corrupt.is_empty()
@@ -94,8 +99,8 @@ pub(crate) async fn watch(
         let mut compared_revision = 0;
         while let Some(interval) = checks.compaction_interval {
             sleep(interval).await;
-            let _turn = turn.lock().await;
-            let revision = member.reader().store().compact_revision();
+            let hashes = member.reader().store().compaction_hashes();
+            let revision = hashes.last().map_or(0, |newest| newest.revision);
             if member.status().is_leader
                 && revision > compared_revision
                 && check_compaction(&member, &transport, revision).await
@@ -129,7 +134,7 @@ async fn check_newest(
     member: &CoreMember,
     transport: &PeerTransport,
 ) -> Option<(Round, BTreeSet<MemberId>)> {
-    let round = conclusive_round(member, transport, NEWEST).await?;
+    let round = conclusive_round(member, transport, Hashes::OfAllData).await?;
     member.read_barrier().await.ok()?;
     let revision = member.reader().store().revision();
     let compact_revision = member.reader().store().compact_revision();
@@ -144,7 +149,8 @@ async fn check_newest(
 
 /// Compares all members at a compacted revision, and raises alarms. True if all of them hold the same data.
 async fn check_compaction(member: &CoreMember, transport: &PeerTransport, revision: i64) -> bool {
-    let Some(round) = conclusive_round(member, transport, revision).await else { return false };
+    let hashes = Hashes::OfCompaction(revision);
+    let Some(round) = conclusive_round(member, transport, hashes).await else { return false };
     let corrupt = round.corrupt(None);
     raise_alarms(member, &round, &corrupt).await;
     corrupt.is_empty() && round.is_complete()
@@ -179,9 +185,7 @@ async fn raise_alarms(member: &CoreMember, round: &Round, corrupt: &BTreeSet<Mem
 fn describe(round: &Round) -> String {
     let describe = |Answer { id, reply, .. }: &Answer| {
         let HashReply { revision, compact_revision, hash, .. } = (*reply)?;
-        Some(format!(
-            "{id} has hash {hash} (newest revision {revision}, compacted {compact_revision})"
-        ))
+        Some(format!("{id} has hash {hash} (revision {revision}, compacted {compact_revision})"))
     };
     round.answers.iter().filter_map(describe).collect::<Vec<_>>().join(", ")
 }
@@ -191,7 +195,7 @@ pub(crate) async fn check_at_start(
     member: &CoreMember,
     transport: &PeerTransport,
 ) -> Result<(), BTreeSet<MemberId>> {
-    let Some(round) = ask_all(member, transport, NEWEST).await else { return Ok(()) };
+    let Some(round) = ask_all(member, transport, Hashes::OfAllData).await else { return Ok(()) };
     let differing = round.objections_to_start();
     if !differing.is_empty() {
         return Err(differing);
@@ -205,37 +209,65 @@ pub(crate) async fn check_at_start(
 async fn conclusive_round(
     member: &CoreMember,
     transport: &PeerTransport,
-    revision: i64,
+    hashes: Hashes,
 ) -> Option<Round> {
     let mut round_count = 0;
     loop {
-        let round = ask_all(member, transport, revision).await?;
+        let round = ask_all(member, transport, hashes).await?;
         round_count += 1;
         if !round.needs_another(round_count) {
             return Some(round);
         }
+        // A member whose compaction is still running answers at once, without the hash.
+        if matches!(hashes, Hashes::OfCompaction(_)) {
+            sleep(SELF_CHECK_INTERVAL).await;
+        }
     }
 }
 
-/// Asks every member for its hash at a revision. `None` if this member has no hash itself.
-async fn ask_all(member: &CoreMember, transport: &PeerTransport, revision: i64) -> Option<Round> {
+/// Asks every member for its hash. `None` if this member has no hash itself.
+async fn ask_all(member: &CoreMember, transport: &PeerTransport, hashes: Hashes) -> Option<Round> {
     let own_id = member.status().id;
-    let own = hash(member, revision).await?;
-    let revision = if revision == NEWEST { own.revision } else { revision };
+    let began = Instant::now();
+    let own = match hashes {
+        Hashes::OfAllData => hash(member, NEWEST).await?,
+        Hashes::OfCompaction(revision) => {
+            let kept = member.reader().store().compaction_hashes();
+            let HashResult { hash, compact_revision, .. } =
+                kept.into_iter().find(|kept| kept.revision == revision)?;
+            HashReply { found: true, hash, compact_revision, revision }
+        }
+    };
+    let own_took = began.elapsed();
     let members = member.reader().members();
-    let asking = members.iter().map(async |peer| Answer {
-        id: peer.id,
-        is_voter: !peer.is_learner,
-        reply: if peer.id == own_id { Some(own) } else { ask(transport, peer, revision).await },
+    let asking = members.iter().map(async |peer| {
+        let reply = match hashes {
+            _ if peer.id == own_id => Ok(own),
+            Hashes::OfAllData => ask_hash(transport, peer, own.revision, own_took).await,
+            Hashes::OfCompaction(revision) => ask_compaction_hash(transport, peer, revision).await,
+        };
+        Answer { id: peer.id, is_voter: !peer.is_learner, reply: found_in(reply, peer.id) }
     });
     Some(Round { own_id, own, answers: join_all(asking).await })
 }
 
-async fn ask(transport: &PeerTransport, peer: &Member, revision: i64) -> Option<HashReply> {
-    let member = peer.id;
-    match ask_hash(transport, peer, revision).await {
+async fn ask_compaction_hash(
+    transport: &PeerTransport,
+    peer: &Member,
+    revision: i64,
+) -> io::Result<HashReply> {
+    let report = ask_report(transport, peer, ReportRequest::default()).await?;
+    let kept = report.hashes.into_iter().find(|kept| kept.revision == revision);
+    Ok(kept.map_or_else(HashReply::default, |CompactionHash { hash, compact_revision, .. }| {
+        HashReply { found: true, hash, compact_revision, revision }
+    }))
+}
+
+/// Returns a reply that has a hash, or logs why there is none.
+fn found_in(reply: io::Result<HashReply>, member: MemberId) -> Option<HashReply> {
+    match reply {
         Ok(reply) if reply.found => return Some(reply),
-        Ok(_) => debug!(%member, revision, "member has no hash at this revision, skipping it"),
+        Ok(_) => debug!(%member, "member has no hash at this revision, skipping it"),
         Err(error) => debug!(%member, %error, "cannot ask member for its hash, skipping it"),
     }
     None

@@ -41,11 +41,16 @@ fn checking(checks: CorruptionChecks) -> impl Fn(Builder) -> Builder + Send + Sy
 
 /// A backup of a cluster with one key that was overwritten a few times.
 async fn backup(dir: &TempDir, value: &str) -> PathBuf {
+    backup_of_history(dir, &[value; 5]).await
+}
+
+/// A backup of a cluster with one key that has had these values.
+async fn backup_of_history(dir: &TempDir, values: &[&str]) -> PathBuf {
     let cluster = Cluster::of(1).start().await;
-    for _ in 0..5 {
-        cluster.endpoint(0).put("key", value).await.unwrap();
+    for value in values {
+        cluster.endpoint(0).put("key", *value).await.unwrap();
     }
-    let path = dir.path().join(value);
+    let path = dir.path().join(values.concat());
     std::fs::write(&path, save(&cluster.endpoint(0)).await.bytes).unwrap();
     path
 }
@@ -185,6 +190,19 @@ async fn members_are_compared_after_a_compaction() {
     tokio::time::sleep(4 * AT_COMPACTIONS.compaction_interval.unwrap()).await;
     assert_eq!(alarms(&endpoint).await.unwrap(), []);
     endpoint.compact(4).await.unwrap();
+    wait_for_alarm(&cluster, &endpoint, 2).await;
+}
+
+/// Regression test: the check read all data that the compaction had left, and not the compaction's own hash.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_difference_in_the_history_that_a_compaction_removes_raises_an_alarm() {
+    let dir = TempDir::new().unwrap();
+    let mut cluster = Cluster::of(3).configure(checking(AT_COMPACTIONS)).prepare();
+    restore(&cluster, &backup_of_history(&dir, &["good", "last"]).await, &[]);
+    corrupt(&cluster, 2, &backup_of_history(&dir, &["evil", "last"]).await);
+    start(&mut cluster).await;
+    let endpoint = cluster.endpoint(0);
+    endpoint.compact(3).await.unwrap();
     wait_for_alarm(&cluster, &endpoint, 2).await;
 }
 
