@@ -14,7 +14,6 @@ pub struct WatchOptions {
     start_revision: i64,
     prev_kv: bool,
     progress_notify: bool,
-    fragment: bool,
     without_puts: bool,
     without_deletes: bool,
     with_state: bool,
@@ -44,7 +43,6 @@ impl WatchOptions {
             start_revision: 0,
             prev_kv: false,
             progress_notify: false,
-            fragment: false,
             without_puts: false,
             without_deletes: false,
             with_state: false,
@@ -82,10 +80,9 @@ impl WatchOptions {
         WatchOptions { progress_notify: true, ..self }
     }
 
-    /// Lets the server split large responses into fragments, for proxies and networks that limit the size of a message.
-    /// The updates stay the same, since the client joins the fragments.
+    /// Has no effect: every watch lets the server split large responses into fragments, and the client joins them.
     pub fn fragment(self) -> WatchOptions {
-        WatchOptions { fragment: true, ..self }
+        self
     }
 
     /// Leaves out put events.
@@ -138,7 +135,8 @@ impl WatchOptions {
             filters: filters.into_iter().flatten().map(i32::from).collect(),
             prev_kv: self.prev_kv,
             watch_id: 0,
-            fragment: self.fragment,
+            // Otherwise a member cancels the watch at a revision that is too large for its memory.
+            fragment: true,
             with_state: self.with_state,
         }
     }
@@ -172,7 +170,6 @@ mod tests {
             .start_revision(7)
             .prev_kv()
             .progress_notify()
-            .fragment()
             .without_puts()
             .without_deletes()
             .with_state();

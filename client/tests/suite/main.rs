@@ -7,5 +7,6 @@ mod fake;
 mod history;
 mod kvorumctl;
 mod lease;
+mod mirror;
 mod tls;
 mod watch;
