@@ -97,6 +97,11 @@ impl MachineReader {
         self.store().in_use_bytes() + self.lease_bytes()
     }
 
+    /// The part of [`Self::in_use_bytes`] that is known to be in use, even while a compaction is being swept.
+    pub fn in_use_bytes_min(&self) -> u64 {
+        self.store().in_use_bytes_min() + self.lease_bytes()
+    }
+
     fn lease_bytes(&self) -> u64 {
         self.published.read().leases.len() as u64 * LEASE_BYTES
     }

@@ -219,6 +219,19 @@ impl StoreReader {
         self.view().pinned().in_use_bytes()
     }
 
+    /// The size that the store is known to have. It is [`Sizes::in_use_bytes`], except while a compaction is not swept yet: that
+    /// size then includes an unknown amount of superfluous changes, so only the live keys and values count.
+    pub fn in_use_bytes_min(&self) -> u64 {
+        let engine = self.hub.engine.load();
+        // A sweep publishes its state before its revision.
+        let swept_revision = engine.swept_revision.load(Ordering::Acquire);
+        let state = engine.state();
+        match swept_revision >= state.compact_revision {
+            true => state.in_use_bytes(),
+            false => state.tree.live_bytes(),
+        }
+    }
+
     /// The current size of the store.
     pub fn sizes(&self) -> Sizes {
         let engine = self.hub.engine.load();

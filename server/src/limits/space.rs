@@ -7,7 +7,11 @@
 //!
 //! The effect of a full disk on the cluster is decided in `kvorum_consensus`: writes stop only while no quorum of the
 //! voters has space. Deletes and compactions go on at either limit.
+//!
+//! The alarm stops the whole cluster, so it rests only on a size that is known. A member that catches up applies writes and
+//! compactions much faster than it sweeps, and until then it seems to hold far more than the others ever did.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -109,14 +113,14 @@ impl Space {
         let _ = timeout(RAISE_TIME_MAX, raised).await;
     }
 
-    /// Decides about the quota's alarm with this many bytes in use. A member of version 0.1.0 raised the same alarm for
-    /// a full disk, so the alarm is not disarmed while the disk is full.
-    fn judge(&self, in_use_bytes: u64, is_disk_full: bool) -> Verdict {
+    /// Decides about the quota's alarm from the least and the most bytes that may be in use. A member of version 0.1.0
+    /// raised the same alarm for a full disk, so the alarm is not disarmed while the disk is full.
+    fn judge(&self, in_use_bytes: RangeInclusive<u64>, is_disk_full: bool) -> Verdict {
         let was_exceeded = self.was_exceeded.swap(false, Ordering::Relaxed);
         let quota = self.quota_bytes.unwrap_or(u64::MAX);
-        if was_exceeded || in_use_bytes >= quota {
+        if was_exceeded || *in_use_bytes.start() >= quota {
             Verdict::Raise
-        } else if in_use_bytes <= quota - quota / FREE_PART && !is_disk_full {
+        } else if *in_use_bytes.end() <= quota - quota / FREE_PART && !is_disk_full {
             Verdict::MayEnd
         } else {
             Verdict::Leave
@@ -155,7 +159,7 @@ async fn keep_quota(member: &CoreMember, space: &Space, is_disk_full: bool, auto
     let own = Alarm { member: member.status().id, kind: AlarmKind::NoSpace };
     let is_raised = member.reader().alarms().contains(&own);
     let in_use_bytes = member.reader().sizes().in_use_bytes;
-    match space.judge(in_use_bytes, is_disk_full) {
+    match space.judge(member.reader().in_use_bytes_min()..=in_use_bytes, is_disk_full) {
         Verdict::Raise if !is_raised => {
             if let Some(suppressed) = space.warnings.pass("quota") {
                 warn!(
@@ -214,19 +218,24 @@ mod tests {
     fn writes_beyond_the_quota_are_refused_and_raise_an_alarm() {
         let space = space(Some(10_000));
         assert!(space.admits(9_000, 743));
-        assert_eq!(space.judge(9_001, false), Verdict::Leave);
+        assert_eq!(space.judge(9_001..=9_001, false), Verdict::Leave);
         assert!(!space.admits(9_000, 744));
-        assert_eq!(space.judge(9_000, false), Verdict::Raise);
-        assert_eq!(space.judge(9_000, false), Verdict::MayEnd, "it is raised once");
-        assert_eq!(space.judge(10_000, false), Verdict::Raise);
+        assert_eq!(space.judge(9_000..=9_000, false), Verdict::Raise);
+        assert_eq!(space.judge(9_000..=9_000, false), Verdict::MayEnd, "it is raised once");
+        assert_eq!(space.judge(10_000..=10_000, false), Verdict::Raise);
         assert!(!space.admits(u64::MAX, usize::MAX));
+    }
+
+    #[test]
+    fn a_size_that_is_not_known_yet_neither_raises_the_alarm_nor_ends_it() {
+        assert_eq!(space(Some(10_000)).judge(5_000..=20_000, false), Verdict::Leave);
     }
 
     #[test]
     fn without_a_quota_only_the_disk_counts() {
         let space = space(None);
         assert!(space.admits(u64::MAX, usize::MAX));
-        assert_eq!(space.judge(1 << 60, false), Verdict::MayEnd);
-        assert_eq!(space.judge(0, true), Verdict::Leave, "a full disk raises no alarm");
+        assert_eq!(space.judge(1 << 60..=1 << 60, false), Verdict::MayEnd);
+        assert_eq!(space.judge(0..=0, true), Verdict::Leave, "a full disk raises no alarm");
     }
 }

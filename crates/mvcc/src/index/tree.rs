@@ -50,6 +50,11 @@ impl Tree {
         self.root.summary.live_count
     }
 
+    /// The total length of the live keys and their values.
+    pub fn live_bytes(&self) -> u64 {
+        self.root.summary.live_bytes()
+    }
+
     /// The newest change of a key, which may be a tombstone.
     pub fn get(&self, key: &[u8]) -> Option<Head> {
         let mut node = self.root.node();

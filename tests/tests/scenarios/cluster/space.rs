@@ -68,6 +68,24 @@ async fn delete_all_and_compact(endpoint: &Endpoint) {
     endpoint.compact(deleted.header.unwrap().revision).await.expect("a compaction");
 }
 
+/// Regression test: a follower that had just caught up raised the alarm, and so stopped the writes of a cluster that had space.
+#[tokio::test(flavor = "multi_thread")]
+async fn history_that_is_compacted_but_not_swept_yet_does_not_count_against_the_quota() {
+    let an_hour = Duration::from_secs(3600);
+    let cluster = Cluster::of(1)
+        .configure(move |b| b.quota_backend_bytes(Some(QUOTA_BYTES)).compaction_steps(1, an_hour));
+    let cluster = cluster.start().await;
+    let endpoint = cluster.endpoint(0);
+    let value = "v".repeat(QUOTA_BYTES as usize / 4);
+    for _ in 0..8 {
+        let revision = endpoint.put("key", value.clone()).await.unwrap().header.unwrap().revision;
+        endpoint.compact(revision).await.unwrap();
+    }
+    let in_use_bytes = endpoint.status().await.unwrap().db_size_in_use;
+    assert!(in_use_bytes > QUOTA_BYTES as i64, "the sweep has not stalled: {in_use_bytes} bytes");
+    assert_eq!(alarms(&endpoint).await, []);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn at_the_quota_puts_are_refused_everywhere_until_the_alarm_is_ended() {
     let cluster = Cluster::of(3).configure(|b| b.quota_backend_bytes(Some(QUOTA_BYTES)));

@@ -22,9 +22,9 @@ impl<'a> PublicState<'a> {
         self.0.sizes()
     }
 
-    /// The bytes that count against the quota.
-    pub(crate) fn in_use_bytes(self) -> u64 {
-        self.0.in_use_bytes()
+    /// The bytes that are known to count against the quota.
+    pub(crate) fn in_use_bytes_min(self) -> u64 {
+        self.0.in_use_bytes_min()
     }
 
     pub(crate) fn lease_count(self) -> usize {

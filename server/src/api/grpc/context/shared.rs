@@ -165,7 +165,7 @@ impl Context {
     /// Refuses a write that would exceed the quota.
     pub(crate) async fn admit_bytes(&self, bytes: usize) -> Result<(), CallError> {
         let space = &self.resources.space;
-        if space.admits(self.reader().in_use_bytes(), bytes) {
+        if space.admits(self.reader().in_use_bytes_min(), bytes) {
             return Ok(());
         }
         let own = Alarm { member: self.member_id, kind: AlarmKind::NoSpace };
