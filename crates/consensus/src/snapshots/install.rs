@@ -17,7 +17,7 @@ use kvorum_disk::is_out_of_space;
 use kvorum_machine::Checkpoint;
 use kvorum_proto::peer;
 use kvorum_proto::peer::message::Body;
-use kvorum_types::MemberId;
+use kvorum_types::{MemberId, Position};
 use openraft::storage::Snapshot;
 
 use super::Snapshots;
@@ -26,7 +26,7 @@ use crate::peers::messages::{Vote, codec};
 use crate::peers::{Rx, Tx};
 use crate::raft::adapters::snapshot_meta;
 use crate::storage::snapshot_send::{self, Source};
-use crate::storage::{SnapshotData, refuse, snapshot_receive, with_acks};
+use crate::storage::{SnapshotData, refuse, snapshot_receive};
 
 /// Interval at which openraft is checked until it is idle.
 const IDLE_INTERVAL: Duration = Duration::from_millis(2);
@@ -78,21 +78,35 @@ impl<E: Environment> Snapshots<E> {
             self.budget.set_refused(true);
         }
         let checkpoint = received?;
-        let installing = self.install(vote, checkpoint);
-        let vote = with_acks::<E::Runtime, _>(tx, &self.transfers, installing).await??;
+        let installing = async {
+            // A snapshot has only committed entries, so it stays valid when its sender is replaced as the leader.
+            let newer = self.leader_vote(checkpoint.position()).await.filter(|newer| *newer > vote);
+            self.install(newer.unwrap_or(vote), checkpoint).await
+        };
+        let vote =
+            snapshot_receive::complete::<E::Runtime, _>(tx, &self.transfers, installing).await?;
         codec::send(tx, snapshot_receive::installed(Some(codec::vote_to_wire(&vote)))).await
     }
 
     /// Installs a snapshot that this member has asked for, in the name of the leader that it follows now.
     pub(super) async fn install_requested(&self, checkpoint: Checkpoint) -> io::Result<()> {
-        let position = checkpoint.position();
-        let is_leaders = |vote: &Vote| {
+        let replaced = || io::Error::other("the leader has changed meanwhile");
+        let vote = self.leader_vote(checkpoint.position()).await.ok_or_else(replaced)?;
+        if self.install(vote, checkpoint).await? == vote { Ok(()) } else { Err(replaced()) }
+    }
+
+    /// Deletes the parts of broken transfers that nobody resumes, until the member stops.
+    pub(crate) fn delete_abandoned_partials(&self) -> impl Future<Output = ()> + Send + use<E> {
+        let slot = self.incoming.clone();
+        snapshot_receive::delete_abandoned_partials::<E::Runtime>(slot, self.transfers.clone())
+    }
+
+    /// The vote of the leader that this member follows now, if that leader could have sent a snapshot at `position`.
+    async fn leader_vote(&self, position: Position) -> Option<Vote> {
+        self.current_vote().await.filter(|vote| {
             let leader = MemberId(vote.leader_id.voted_for);
             vote.committed && vote.leader_id.term >= position.term && !self.raft.is_me(leader)
-        };
-        let replaced = || io::Error::other("the leader has changed meanwhile");
-        let vote = self.current_vote().await.filter(is_leaders).ok_or_else(replaced)?;
-        if self.install(vote, checkpoint).await? == vote { Ok(()) } else { Err(replaced()) }
+        })
     }
 
     async fn install(&self, vote: Vote, checkpoint: Checkpoint) -> io::Result<Vote> {

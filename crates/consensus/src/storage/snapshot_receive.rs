@@ -5,7 +5,8 @@
 //! A snapshot for which the disk has no space is refused before any of it is sent. The sender offers it again and
 //! again, so the member catches up as soon as there is space.
 //!
-//! Once all chunks are stored, the index is built even if the connection breaks. The member then needs only an increment.
+//! Once all chunks are stored, the snapshot is installed even if the connection breaks or the leader changes. The member then
+//! needs only an increment.
 
 use std::io;
 use std::pin::pin;
@@ -33,10 +34,16 @@ const _: () = assert!(2 * ACK_INTERVAL.as_millis() < super::snapshot_send::SILEN
 /// A snapshot needs the disk space that its sender reports, plus a margin of `1 / SPARE_PART`.
 const SPARE_PART: u64 = 8;
 
+/// The time for which a broken transfer can be resumed. Its part takes disk space, and the base of an increment keeps the member
+/// from freeing any replaced segment.
+const RESUME_TIME_MAX: Duration = Duration::from_secs(60);
+
 /// The received part of a snapshot whose transfer broke off. The next transfer of the same snapshot goes on from there.
 #[derive(Default)]
 pub(crate) struct Incoming {
     partial: Option<PartialSnapshot>,
+    /// The time at which the transfer of `partial` broke off.
+    broke_at: Duration,
     /// True after an incremental snapshot was unusable. The next one must be a full snapshot.
     needs_whole: bool,
     /// The number of snapshots in a row that could not be stored although there was space.
@@ -104,6 +111,7 @@ impl Incoming {
                 Err(error) => {
                     // The part received so far is intact, and is kept.
                     self.partial = Some(partial);
+                    self.broke_at = transfers.clock.now();
                     return Err(error);
                 }
             };
@@ -113,11 +121,7 @@ impl Incoming {
             partial =
                 write(partial, chunk, transfers).await.inspect_err(|it| self.note_failure(it))?;
             if last {
-                let mut finishing = pin!(finish(partial, transfers));
-                let finished = match with_acks::<R, _>(tx, transfers, finishing.as_mut()).await {
-                    Ok(finished) => finished,
-                    Err(_broken) => finishing.await,
-                };
+                let finished = complete::<R, _>(tx, transfers, finish(partial, transfers)).await;
                 let (checkpoint, sync_took) = finished.inspect_err(|it| self.note_failure(it))?;
                 let took = transfers.clock.now().saturating_sub(begun);
                 transfers.observers.report_save(SnapshotSaved { took, sync_took });
@@ -233,6 +237,20 @@ pub(crate) async fn delete_partial(slot: &IncomingSlot, transfers: &Transfers) {
     }
 }
 
+/// Deletes the received part of each broken transfer that is not resumed in time. The sender may be gone for good.
+pub(crate) async fn delete_abandoned_partials<R: Runtime>(
+    slot: IncomingSlot,
+    transfers: Transfers,
+) {
+    loop {
+        R::sleep(RESUME_TIME_MAX / 6).await;
+        let now = transfers.clock.now();
+        if slot.try_lock().is_ok_and(|incoming| now >= incoming.broke_at + RESUME_TIME_MAX) {
+            delete_partial(&slot, &transfers).await;
+        }
+    }
+}
+
 /// The offset in the file at which chunk `number` begins; `None` beyond any file.
 pub(crate) fn bytes_before(number: u64) -> Option<u64> {
     number.checked_mul(CHUNK_BYTES as u64)
@@ -336,6 +354,19 @@ pub(crate) async fn with_acks<R: Runtime, A: Send>(
                 codec::send(tx, Body::SnapshotAck(ack)).await?;
             }
         }
+    }
+}
+
+/// Like [`with_acks`], but it completes `work` even if the connection breaks.
+pub(crate) async fn complete<R: Runtime, A: Send>(
+    tx: &mut impl PipeTx,
+    transfers: &Transfers,
+    work: impl Future<Output = A> + Send,
+) -> A {
+    let mut work = pin!(work);
+    match with_acks::<R, _>(tx, transfers, work.as_mut()).await {
+        Ok(done) => done,
+        Err(_broken) => work.await,
     }
 }
 

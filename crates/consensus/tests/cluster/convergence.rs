@@ -216,6 +216,25 @@ fn an_installation_outlasts_its_connection() {
     });
 }
 
+/// Regression test: the snapshot was installed in the name of the leader that had sent it, so Raft ignored it.
+#[test]
+fn an_installation_outlasts_its_leader() {
+    simulate(|| async {
+        let mut scene = Scene::new(Plan::small_log(3), 0).await;
+        let gate = scene.block_installation().await;
+        let _loss =
+            scene.cluster.network.set_filter(|_, _, channel, _| channel != Channel::Snapshot);
+        scene.cluster.take(scene.leader).stop().await;
+        scene.leader = scene.cluster.leader().await;
+        gate.open();
+        eventually("the snapshot", || scene.has_snapshot()).await;
+        scene.cluster.network.clear_filter();
+        // The quorum needs the follower, and the new leader still waits for an answer to its lost offer.
+        sleep(20 * SECOND).await;
+        scene.finish().await;
+    });
+}
+
 impl Scene {
     /// Starts the follower, lets it install a snapshot while the log grows, and loses the appends after that.
     async fn block_replay(&mut self) {

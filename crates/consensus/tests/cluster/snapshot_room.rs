@@ -6,6 +6,7 @@ use std::time::Duration;
 use kvorum_consensus::Channel;
 use kvorum_disk::FaultyDisk;
 use kvorum_proto::peer::message::Body;
+use kvorum_types::MemberId;
 use parking_lot::Mutex;
 
 use crate::harness::files::{is_write_to, manifests, segment_bytes, used_bytes};
@@ -86,24 +87,30 @@ fn a_follower_without_room_for_a_snapshot_lives_and_catches_up_when_there_is_som
     });
 }
 
+/// Returns a cluster, its follower that has received a part of a snapshot, and the size of that follower's segments before.
+async fn with_a_broken_transfer() -> (Cluster, MemberId, u64) {
+    let mut cluster = Cluster::start(plan()).await;
+    let leader = cluster.leader().await;
+    let behind = cluster.other_than(leader).id;
+    let disk = cluster.take(behind).stop().await;
+    put_large(cluster.node(leader), 4).await;
+    write_past_a_checkpoint(&cluster, "key").await;
+    // Two headers and two chunks arrive, and nothing more.
+    let sent = watch(&cluster);
+    let seen = sent.clone();
+    cluster.network.set_filter(move |_, _, _, message| {
+        seen.lock().len() <= 4 || !is_from_sender(&body_of(message))
+    });
+    let before = segment_bytes(&disk);
+    cluster.restart(behind, disk).await;
+    eventually("a transfer that breaks", || count_offers(&sent.lock()) >= 2).await;
+    (cluster, behind, before)
+}
+
 #[test]
 fn the_rest_of_a_broken_transfer_is_deleted_when_the_disk_is_full() {
     simulate(|| async {
-        let mut cluster = Cluster::start(plan()).await;
-        let leader = cluster.leader().await;
-        let behind = cluster.other_than(leader).id;
-        let disk = cluster.take(behind).stop().await;
-        put_large(cluster.node(leader), 4).await;
-        write_past_a_checkpoint(&cluster, "key").await;
-        // Two headers and two chunks arrive, and nothing more.
-        let sent = watch(&cluster);
-        let seen = sent.clone();
-        cluster.network.set_filter(move |_, _, _, message| {
-            seen.lock().len() <= 4 || !is_from_sender(&body_of(message))
-        });
-        let before = segment_bytes(&disk);
-        cluster.restart(behind, disk).await;
-        eventually("a transfer that breaks", || count_offers(&sent.lock()) >= 2).await;
+        let (cluster, behind, before) = with_a_broken_transfer().await;
         let node = cluster.node(behind);
         let is_begun = || segment_bytes(&node.disk) > before;
         assert!(is_begun(), "it would go on from there");
@@ -114,6 +121,23 @@ fn the_rest_of_a_broken_transfer_is_deleted_when_the_disk_is_full() {
             }
         };
         timeout(PATIENCE, gone).await.expect("it goes");
+        cluster.network.clear_filter();
+        eventually("the snapshot", || node.get_here("large3").is_some()).await;
+        cluster.stop().await;
+    });
+}
+
+/// Regression test: the part stayed for ever, and with it every segment that the member replaced.
+#[test]
+fn the_rest_of_a_broken_transfer_is_deleted_if_nobody_resumes_it() {
+    simulate(|| async {
+        let (cluster, behind, bytes_before) = with_a_broken_transfer().await;
+        cluster.network.set_filter(|_, _, channel, _| channel != Channel::Snapshot);
+        let node = cluster.node(behind);
+        sleep(Duration::from_secs(30)).await;
+        assert!(segment_bytes(&node.disk) > bytes_before, "it could go on from there");
+        sleep(Duration::from_secs(90)).await;
+        assert!(segment_bytes(&node.disk) <= bytes_before);
         cluster.network.clear_filter();
         eventually("the snapshot", || node.get_here("large3").is_some()).await;
         cluster.stop().await;

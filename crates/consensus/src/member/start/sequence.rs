@@ -128,6 +128,7 @@ fn run<E: Environment>(
     }
     raft.spawn(snapshots.clone().purge_after_checkpoints());
     raft.spawn(snapshots.clone().purge_after_catch_ups());
+    raft.spawn(snapshots.delete_abandoned_partials());
     if budget.reserve_bytes > 0 {
         raft.spawn(snapshots.clone().replace_when_stuck());
     }
