@@ -20,7 +20,7 @@ pub struct HubStats {
     pub watchers: u64,
     /// Watchers that have received everything up to the hub's revision.
     pub synced: u64,
-    /// Watchers that are receiving past changes or the initial keys of their range, or wait for a repair.
+    /// Watchers that are receiving past changes or the initial keys of their range, or wait for memory or a repair.
     pub catching_up: u64,
     /// Watchers that wait for their client to read.
     pub blocked: u64,

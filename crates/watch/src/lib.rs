@@ -15,7 +15,7 @@
 //!   client reads: drain ---+                +--> queue of stream 2 ...
 //! ```
 //!
-//! The hub's revision is the newest one whose changes it has sent to synced watchers. A watcher is in one of five
+//! The hub's revision is the newest one whose changes it has sent to synced watchers. A watcher is in one of six
 //! states:
 //!
 //! | state | receives | leaves the state when |
@@ -24,6 +24,7 @@
 //! | catching up | past changes from its next revision on, in turns with others | it reaches the hub's revision: synced |
 //! | listing | the keys at one revision, page by page (not in etcd) | all keys are sent: synced or catching up |
 //! | blocked | nothing, and nothing is read for it | its client has read half of the queue: catching up or listing |
+//! | deferred | nothing: other watchers have taken the memory for large revisions | it is its turn: catching up |
 //! | parked | nothing: it needs a damaged record | a pause has passed: it tries again, and is cancelled if the record is lost |
 //!
 //! # Worked example
@@ -49,6 +50,8 @@
 //! - A stream's queue holds at most `queue_bytes_max` plus one response, and in addition short replies to cancel
 //!   requests, at most one per watcher. Cancel requests take effect at once, even if the client does not read. Of a large
 //!   revision, the stream's watchers collect at most as much again.
+//! - All watchers together collect at most `collected_bytes_max` plus one response, and none that waits holds any of that: see
+//!   `hub_state/budget.rs`.
 //! - The length of a step is limited by [`Options`], however large a revision is: see `hub_state/large_revisions.rs`.
 //!
 //! # Not done here

@@ -23,6 +23,9 @@ pub struct Options {
     /// Maximum size of the events of one revision for a watcher that does not allow fragments. Beyond it, the watcher is
     /// cancelled.
     pub revision_bytes_max: usize,
+    /// Maximum bytes that all watchers together collect of large revisions, with shared events counted once. Beyond it, watchers
+    /// are served in turns. One response and the events of one range in one part may exceed it.
+    pub collected_bytes_max: usize,
     /// Approximate bytes of changes in one run. A single revision may have four times as much; a larger one is read in parts.
     pub step_bytes_max: usize,
     /// Approximate number of matches between changes and ranges in one step: 2,000 ranges that all hold the same 100
@@ -63,6 +66,7 @@ impl Default for Options {
             revisions_per_response_max: 1000,
             response_bytes_max: 512 << 10,
             revision_bytes_max: 1 << 30,
+            collected_bytes_max: 32 << 20,
             step_bytes_max: 256 << 10,
             step_matches_max: 256 << 10,
             step_requests_max: 256,

@@ -130,6 +130,11 @@ impl Run {
         position == self.from || (!self.is_part() && position.sub == 0 && position < self.end())
     }
 
+    /// True if a watcher of this variant wants any of the changes at `indexes`.
+    pub fn has_events(&self, indexes: &ChangeIndexes, variant: Variant) -> bool {
+        indexes.iter().filter_map(|index| self.changes.get(index)).any(|it| variant.wants(it))
+    }
+
     /// The size of the records of the changes.
     pub fn bytes(&self) -> usize {
         bytes_of(&self.changes)

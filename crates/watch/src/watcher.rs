@@ -22,7 +22,7 @@ const KEPT_ID_BYTES: usize = 24;
 /// - Everything it wants below `next_revision` has been queued.
 /// - When synced, everything up to the hub's revision has been queued, whatever `next_revision` is.
 /// - When synced, `next_sub` is 0.
-/// - Its position never decreases.
+/// - `next_revision` never decreases. `next_sub` does only in a rewind.
 #[derive(Debug)]
 pub(crate) struct Watcher {
     pub stream: u32,
@@ -75,6 +75,8 @@ pub(crate) enum State {
     Listing,
     /// The stream's queue is full, or the watcher needs the turn for a large response. Nothing is read for it meanwhile.
     Blocked,
+    /// Needs memory for a large revision, and waits for its turn. `ticket` is its place in the line.
+    Deferred { ticket: u64 },
     /// Needs a damaged record, and tries again after a pause.
     Parked,
 }
@@ -120,7 +122,7 @@ pub(crate) struct StreamState {
     pub watchers_bytes: usize,
     /// The size of the events that its watchers have collected of large revisions.
     pub collected_bytes: usize,
-    /// The one watcher that may collect more than the queue holds, or send fragments. It has collected some events.
+    /// The one watcher that may collect more than the queue holds, or send fragments. It has a response.
     pub large_watcher: Option<u32>,
     pub is_closing: bool,
 }

@@ -85,7 +85,8 @@ impl HubState {
         if let Some(refusal) = refusal {
             return self.hold_back(number, refusal);
         }
-        if run.is_last_part() {
+        // After a rewind, the revision may have been read at once.
+        if run.end_sub == 0 {
             self.send_collected(number, run.last);
         }
         let watcher = self.watcher_mut(number);

@@ -12,11 +12,13 @@ use kvorum_types::Revision;
 use crate::channel::PushResult;
 use crate::encoder::Encoder;
 use crate::hub_state::HubState;
+use crate::hub_state::budget::Admitted;
+use crate::hub_state::large_revisions::ChunkCost;
 use crate::queue::QueuedEvents;
 use crate::ranges::{Ranges, UNMATCHED};
 use crate::reply::Reply;
 use crate::run::{ChangeIndexes, Chunk, Run, Variant, WHOLE_REVISION_FACTOR};
-use crate::watcher::Watcher;
+use crate::watcher::{State, Watcher};
 
 /// A run is cut when its previous values reach this size. Small changes may replace large values.
 const PREVIOUS_BYTES_MAX: u64 = 4 << 20;
@@ -39,14 +41,21 @@ pub(super) type Refused = (u32, Refusal);
 pub(super) struct Refusal {
     /// The position at which it continues.
     next: Revision,
-    /// The damaged record that it needs. `None` if it waits for its client.
-    damaged: Option<Revision>,
+    cause: Cause,
+}
+
+/// The thing for which a watcher waits.
+#[derive(Clone, Copy, Debug)]
+enum Cause {
+    Client,
+    Budget,
+    Damaged(Revision),
 }
 
 impl Refusal {
     /// The refusal of a watcher that waits for its client, and then continues at `next`.
     pub fn blocked(next: Revision) -> Refusal {
-        Refusal { next, damaged: None }
+        Refusal { next, cause: Cause::Client }
     }
 }
 
@@ -142,28 +151,33 @@ impl HubState {
     ) -> Result<Vec<Refused>, FileError> {
         let mut encoder = Encoder::new(run, view);
         let mut refused = Vec::new();
-        let mut chunks = Chunks::default();
-        let mut last: Option<&Match> = None;
-        let mut admitted_bytes = 0;
-        for matched in matches {
-            // Consecutive ranges with the same changes share their chunks.
-            if last.replace(matched).is_none_or(|last| last.changes != matched.changes) {
-                chunks = Chunks::default();
-            }
-            for &number in &matched.watchers {
-                let variant = self.watcher(number).variant;
+        // Consecutive ranges with the same changes share their chunks.
+        for group in matches.chunk_by(|one, next| one.changes == next.changes) {
+            let changes = &group[0].changes;
+            let mut chunks = Chunks::default();
+            let mut costs = <[ChunkCost; Variant::COUNT]>::default();
+            let admitted = if run.is_part() { self.admitted_chunks(group) } else { Admitted::All };
+            for &number in group.iter().flat_map(|matched| &matched.watchers) {
+                let &Watcher { variant, next_revision: from, .. } = self.watcher(number);
+                if !admitted.includes(variant)
+                    && self.needs_budget(number, run)
+                    && run.has_events(changes, variant)
+                {
+                    refused.push((number, Refusal { next: run.from, cause: Cause::Budget }));
+                    continue;
+                }
                 let slot = &mut chunks[variant.number()];
                 if slot.is_none() {
-                    *slot = Some(encoder.chunk(&matched.changes, variant)?.map(Arc::new));
+                    *slot = Some(encoder.chunk(changes, variant)?.map(Arc::new));
                 }
                 let Some(Some(chunk)) = slot else { continue };
-                let from = self.watcher(number).next_revision;
-                refused.extend(match encoder.first_damaged(&matched.changes, variant, from) {
-                    None if run.is_part() => self.collect(number, chunk, run, &mut admitted_bytes),
+                let cost = &mut costs[variant.number()];
+                refused.extend(match encoder.first_damaged(changes, variant, from) {
+                    None if run.is_part() => self.collect(number, chunk, run, cost),
                     None => self.send_events(number, chunk, revision),
-                    damaged => chunk.revision_ends.get(chunk.place_of(from)).map(|first| {
+                    Some(damaged) => chunk.revision_ends.get(chunk.place_of(from)).map(|first| {
                         let next = Revision::new(first.revision, run.from.sub);
-                        (number, Refusal { next, damaged })
+                        (number, Refusal { next, cause: Cause::Damaged(damaged) })
                     }),
                 });
             }
@@ -171,14 +185,20 @@ impl HubState {
         Ok(refused)
     }
 
-    /// Blocks or parks a watcher, which must have left its old state.
-    pub(super) fn hold_back(&mut self, number: u32, refusal: Refusal) {
-        self.watcher_mut(number).next_sub = refusal.next.sub;
-        let Some(damaged) = refusal.damaged else {
-            return self.block(number, refusal.next.main);
-        };
-        self.watcher_mut(number).next_revision = refusal.next.main;
-        self.park(number, damaged);
+    /// Blocks, defers or parks a watcher, which must have left its old state.
+    pub(super) fn hold_back(&mut self, number: u32, Refusal { next, cause }: Refusal) {
+        self.watcher_mut(number).next_sub = next.sub;
+        match cause {
+            Cause::Client => self.block(number, next.main),
+            Cause::Budget => {
+                self.watcher_mut(number).next_revision = next.main;
+                self.enter(number, State::Deferred { ticket: 0 });
+            }
+            Cause::Damaged(damaged) => {
+                self.watcher_mut(number).next_revision = next.main;
+                self.park(number, damaged);
+            }
+        }
     }
 
     /// Cancels the watchers that cannot get a revision: it is too large for them, or a record is lost.

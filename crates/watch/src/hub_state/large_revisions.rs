@@ -9,11 +9,17 @@
 //! | does not | collects on, and is cancelled when that takes too much memory | `revision_bytes_max`, if its meter agrees |
 //!
 //! A stream has one large response at a time, because fragments must not be interleaved, and to bound its memory. Another
-//! watcher that needs the turn is blocked, and keeps what it has collected.
+//! watcher that needs the turn is blocked. The [budget](super::budget) bounds the sum over all streams.
+//!
+//! A watcher that has to wait, for whatever reason, is **rewound**: it drops what it has collected, and later reads the revision
+//! from its beginning. Only a watcher that has sent a fragment continues where it was.
 //!
 //! No view is held for a blocked watcher. So a compaction beyond the revision cancels it, even between two fragments.
 
+use std::sync::Arc;
+
 use crate::hub_state::HubState;
+use crate::hub_state::budget::Charge;
 use crate::hub_state::deliver::{Refusal, Refused};
 use crate::queue::REPLY_BYTES;
 use crate::reply::{Events, Reply};
@@ -27,15 +33,32 @@ const UNASKED_BYTES_MAX: usize = 8 << 20;
 const TOO_LARGE_REVISION: &str =
     "the events of one revision take too much memory for a watcher that does not allow fragments";
 
+/// The response that a watcher builds for a large revision. It is empty after a rewind.
+///
+/// - Until the first fragment is sent, `charges` has one entry for each chunk in `events`. From then on it has none.
+#[derive(Debug, Default)]
+pub(super) struct Response {
+    events: Events,
+    charges: Vec<Arc<Charge>>,
+    has_sent_fragment: bool,
+}
+
+/// The cost of one chunk, which the watchers that collect it share.
+#[derive(Debug, Default)]
+pub(super) struct ChunkCost {
+    charge: Option<Arc<Charge>>,
+    /// The largest response with this chunk that a meter has admitted.
+    admitted_bytes: usize,
+}
+
 impl HubState {
-    /// Adds the events of a part to those that a watcher has collected. `admitted_bytes` is the largest response that a meter
-    /// has admitted for this part.
+    /// Adds the events of a part to those that a watcher has collected.
     pub(super) fn collect(
         &mut self,
         number: u32,
         chunk: &Chunk,
         part: &Run,
-        admitted_bytes: &mut usize,
+        cost: &mut ChunkCost,
     ) -> Option<Refused> {
         let &Watcher { stream: slot, next_revision, may_fragment, .. } = self.watcher(number);
         let count = chunk.revision_ends.get(chunk.place_of(next_revision))?.count_end;
@@ -44,44 +67,74 @@ impl HubState {
         if !self.reserve_space(number, chunk.bytes.len(), is_fragment_due) {
             return Some((number, Refusal::blocked(part.from)));
         }
-        if !may_fragment && !self.admits_response(number, bytes, admitted_bytes) {
+        if !may_fragment && !self.admits_response(number, bytes, &mut cost.admitted_bytes) {
             self.take_collected(number);
             self.to_cancel.push((number, TOO_LARGE_REVISION.into()));
             return None;
         }
-        self.collected.entry(number).or_default().append(chunk.bytes.clone(), count);
+        let response = self.responses.entry(number).or_default();
+        response.events.append(chunk.bytes.clone(), count);
+        if !response.has_sent_fragment {
+            let charge = || Arc::new(self.budget.charge(chunk.bytes.len()));
+            response.charges.push(cost.charge.get_or_insert_with(charge).clone());
+            self.claim_priority(number);
+        }
         self.stream_mut(slot).collected_bytes += chunk.bytes.len();
         let has_sent = is_fragment_due && self.send_fragments(number, part.from.main);
         self.stream_mut(slot).update_meter();
         (has_sent && !part.is_last_part()).then(|| (number, Refusal::blocked(part.end())))
     }
 
-    /// Queues what a watcher has collected, after the last part of `revision`. The queue may be full: the events take their
-    /// memory already.
+    /// True if the events that a watcher gets from a part are charged to the budget.
+    pub(super) fn needs_budget(&self, number: u32, part: &Run) -> bool {
+        self.watcher(number).next_revision <= part.from.main
+            && !self.responses.get(&number).is_some_and(|response| response.has_sent_fragment)
+    }
+
+    /// Ends the response of a watcher that has read `revision` to its end, and queues what it has collected. The queue may be
+    /// full: the events take their memory already.
     pub(super) fn send_collected(&mut self, number: u32, revision: i64) {
-        let Some(events) = self.take_collected(number) else { return };
+        let Some(events) = self.take_collected(number).filter(|it| !it.is_empty()) else { return };
         let watcher = self.watcher_mut(number);
         watcher.had_events = true;
         let &mut Watcher { stream, watch_id, .. } = watcher;
         self.reply(stream, Reply { watch_id, revision, events, ..Reply::default() });
     }
 
-    /// Takes what a watcher has collected, and ends its large response. The caller must queue a reply for the watcher, unless
-    /// the stream is closed.
+    /// Ends the response of a watcher, with its priority and its stream's turn. Returns what it has collected.
     pub(super) fn take_collected(&mut self, number: u32) -> Option<Events> {
-        let events = self.collected.remove(&number);
-        let stream = self.stream_mut(self.watcher(number).stream);
+        let Response { events, .. } = self.responses.remove(&number)?;
+        self.budget.end_priority(number);
+        let slot = self.watcher(number).stream;
+        let stream = self.stream_mut(slot);
+        stream.collected_bytes -= events.encoded_len();
+        stream.update_meter();
         if stream.large_watcher.take_if(|large| *large == number).is_some() {
             // Other watchers may be waiting for the turn.
-            stream.end.list_after_read();
+            self.list_stream(slot);
         }
-        stream.collected_bytes -= events.as_ref()?.encoded_len();
-        stream.update_meter();
-        events
+        Some(events)
     }
 
-    /// Continues a stream's fragmented response if its client has read enough.
-    pub(super) fn continue_fragments(&mut self, slot: u32) {
+    /// Moves a watcher that has to wait back to the beginning of its revision, unless it has sent a fragment. It gives up its
+    /// events and its priority. It keeps its stream's turn, so that two watchers cannot take the turn and the priority from each
+    /// other for ever. The watcher must have left its old state.
+    pub(super) fn rewind(&mut self, number: u32) {
+        if let Some(response) = self.responses.get_mut(&number) {
+            if response.has_sent_fragment {
+                return;
+            }
+            let bytes = std::mem::take(response).events.encoded_len();
+            self.budget.end_priority(number);
+            let stream = self.stream_mut(self.watcher(number).stream);
+            stream.collected_bytes -= bytes;
+            stream.update_meter();
+        }
+        self.watcher_mut(number).next_sub = 0;
+    }
+
+    /// Continues a stream's large response if its client has read enough.
+    pub(super) fn continue_large_response(&mut self, slot: u32) {
         let Some(stream) = self.streams.get(slot) else { return };
         if let Some(number) = stream.large_watcher
             && self.watcher(number).state == State::Blocked
@@ -91,8 +144,8 @@ impl HubState {
         }
     }
 
-    fn collected_bytes(&self, number: u32) -> usize {
-        self.collected.get(&number).map_or(0, Events::encoded_len)
+    pub(super) fn collected_bytes(&self, number: u32) -> usize {
+        self.responses.get(&number).map_or(0, |response| response.events.encoded_len())
     }
 
     /// The most bytes of events in a fragment.
@@ -103,15 +156,14 @@ impl HubState {
     /// Returns true if a watcher may collect `more_bytes`, and gives it the turn for a large response if it needs that.
     fn reserve_space(&mut self, number: u32, more_bytes: usize, is_fragment_due: bool) -> bool {
         let slot = self.watcher(number).stream;
+        let has_begun = self.collected_bytes(number) > 0;
         let stream = self.stream_mut(slot);
         let large_watcher = stream.large_watcher;
-        if large_watcher == Some(number) {
-            return true;
-        }
         let all_bytes = stream.collected_bytes + more_bytes;
         let small_bytes = all_bytes - large_watcher.map_or(0, |large| self.collected_bytes(large));
-        if !is_fragment_due && small_bytes <= self.shared.queue_bytes_max() {
-            return self.collected.contains_key(&number) || self.has_queue_space(slot);
+        let is_small = !is_fragment_due && small_bytes <= self.shared.queue_bytes_max();
+        if is_small || large_watcher == Some(number) {
+            return has_begun || self.has_queue_space(slot);
         }
         let has_turn = large_watcher.is_none() && self.has_queue_space(slot);
         if has_turn {
@@ -126,7 +178,7 @@ impl HubState {
             return false;
         }
         let doubling = |bytes: usize| (bytes / UNASKED_BYTES_MAX).checked_ilog2();
-        // Watchers that get the same parts share their memory, so only the first of them asks.
+        // The watchers of one chunk share its memory, so only the first of them asks.
         if doubling(bytes) <= doubling(self.collected_bytes(number).max(*admitted_bytes)) {
             return true;
         }
@@ -143,10 +195,15 @@ impl HubState {
     fn send_fragments(&mut self, number: u32, revision: i64) -> bool {
         let &Watcher { stream: slot, watch_id, .. } = self.watcher(number);
         let bytes_max = self.fragment_events_bytes();
-        let Some(collected) = self.collected.get_mut(&number) else { return false };
-        let mut fragments = collected.split(bytes_max);
-        *collected = fragments.pop().unwrap_or_default();
-        let has_fragments = !fragments.is_empty();
+        let Some(response) = self.responses.get_mut(&number) else { return false };
+        let mut fragments = response.events.split(bytes_max);
+        let rest = fragments.pop().unwrap_or_default();
+        if fragments.is_empty() {
+            return false;
+        }
+        // From here on the client sets the pace, so the response must not hold the budget.
+        *response = Response { events: rest, charges: Vec::new(), has_sent_fragment: true };
+        self.budget.end_priority(number);
         for events in fragments {
             let stream = self.stream_mut(slot);
             stream.collected_bytes -= events.encoded_len();
@@ -156,6 +213,6 @@ impl HubState {
                 Reply { watch_id, revision, fragment: true, events, ..Reply::default() },
             );
         }
-        has_fragments
+        true
     }
 }

@@ -9,11 +9,13 @@
 //! | newest | sends published changes to synced watchers | `step_bytes_max` and `step_matches_max`; 16 runs if nobody watches them |
 //! | catch-up | sends past changes to some watchers | one such run, and `catch_up_watchers_max` |
 //! | listing | sends one watcher a page of its initial keys | about `step_bytes_max`, or a few larger records |
+//! | budget | continues deferred watchers when it is their turn | `catch_up_watchers_max` |
 //! | progress | answers progress requests, and notifies some watchers that are due | `step_progress_max` |
 //!
 //! Streams whose queue was empty are woken once, at the end of the step, so that all their new replies are sent
 //! together.
 
+mod budget;
 mod catch_up;
 mod deliver;
 mod large_revisions;
@@ -31,6 +33,8 @@ use std::time::Duration;
 use kvorum_mvcc::{FileError, Follower, ReadError};
 use kvorum_types::Revision;
 
+use self::budget::Budget;
+use self::large_revisions::Response;
 use self::parking::Parking;
 pub use self::parking::RepairCheck;
 use crate::backlog::Backlog;
@@ -38,7 +42,7 @@ use crate::channel::{PushResult, StreamShared};
 use crate::hub_shared::{HubStats, Shared};
 use crate::options::Options;
 use crate::ranges::Ranges;
-use crate::reply::{Events, Reply};
+use crate::reply::Reply;
 use crate::slab::Slab;
 use crate::watcher::{Listing, State, StreamState, Watcher};
 
@@ -69,8 +73,9 @@ pub(crate) struct HubState {
     revision: i64,
     /// The sub revision at which the hub continues in the revision after `revision`; 0 unless that is read in parts.
     next_sub: i64,
-    /// The events that watchers have collected of the large revision that they are in. None of these is empty.
-    collected: BTreeMap<u32, Events>,
+    /// The responses of the watchers that have begun a large revision and not finished it.
+    responses: BTreeMap<u32, Response>,
+    budget: Budget,
     ranges: Ranges,
     watchers: Slab<Watcher>,
     streams: Slab<StreamState>,
@@ -109,7 +114,8 @@ impl HubState {
         HubState {
             revision: shared.reader.revision(),
             next_sub: 0,
-            collected: BTreeMap::new(),
+            responses: BTreeMap::new(),
+            budget: Budget::default(),
             ranges: Ranges::new(shared.options.seed),
             shared,
             follower,
@@ -142,8 +148,8 @@ impl HubState {
     pub fn step(&mut self, now: Duration) -> Result<Step, FileError> {
         self.now = self.now.max(now);
         let revision_before = self.revision;
-        let mut is_busy = self.take_requests();
-        is_busy |= self.close_streams();
+        self.take_requests();
+        let mut is_busy = self.close_streams();
         self.unpark();
         is_busy |= self.send_newest()?;
         self.cancel_noted();
@@ -151,12 +157,13 @@ impl HubState {
         self.cancel_noted();
         is_busy |= self.send_initial_keys()?;
         self.cancel_noted();
+        is_busy |= self.continue_deferred();
         self.answer_progress_requests();
         is_busy |= self.notify_due_watchers();
         self.check_invariants(revision_before);
         self.wake_streams();
         self.publish_stats();
-        if is_busy {
+        if is_busy || !self.listed.is_empty() {
             return Ok(Step::Again);
         }
         if self.watchers.len() == 0 && !self.is_resting {
@@ -179,6 +186,7 @@ impl HubState {
             self.catching_up.len(),
             self.listing.len(),
             self.blocked_count,
+            self.budget.deferred.len(),
             self.parking.watchers.len(),
         ];
         debug_assert_eq!(by_state.iter().sum::<usize>(), count, "watchers by state: {by_state:?}");
@@ -193,6 +201,7 @@ impl HubState {
             self.listings.len()
         );
         debug_assert!(!self.is_resting || count == 0, "the hub rests with {count} watchers");
+        self.check_budget();
     }
 
     fn options(&self) -> &Options {
@@ -259,6 +268,7 @@ impl HubState {
                 self.blocked_count -= 1;
                 self.stream_mut(stream).blocked.remove(&number);
             }
+            State::Deferred { ticket } => _ = self.budget.deferred.remove(&ticket),
             State::Parked => _ = self.parking.watchers.remove(&number),
         }
     }
@@ -268,6 +278,9 @@ impl HubState {
         let &Watcher { range, stream, .. } = self.watcher(number);
         if !matches!(state, State::Synced { .. }) {
             self.stream_mut(stream).unsynced_count += 1;
+        }
+        if matches!(state, State::Blocked | State::Deferred { .. } | State::Parked) {
+            self.rewind(number);
         }
         let mut state = state;
         match &mut state {
@@ -281,6 +294,7 @@ impl HubState {
                 self.blocked_count += 1;
                 self.stream_mut(stream).blocked.insert(number);
             }
+            State::Deferred { ticket } => *ticket = self.budget.defer(number),
             State::Parked => self.parking.add(number, self.now),
         }
         self.watcher_mut(number).state = state;
@@ -289,11 +303,13 @@ impl HubState {
     /// Continues a watcher, which must have left its old state, from its next revision.
     fn resume_watcher(&mut self, number: u32) {
         let position = self.watcher(number).position();
-        let is_synced = position.sub == 0 && position >= self.position();
+        // A rewound watcher may be ahead of the hub. The catch-up finishes its response.
+        let is_in_revision = position.sub > 0 || self.responses.contains_key(&number);
+        let is_synced = !is_in_revision && position >= self.position();
         self.enter(number, if is_synced { State::Synced { place: 0 } } else { State::CatchingUp });
     }
 
-    /// Continues a watcher that was blocked or parked.
+    /// Continues a watcher that was blocked, deferred or parked.
     fn continue_watcher(&mut self, number: u32) {
         self.leave(number);
         if self.listings.contains_key(&number) {
@@ -375,11 +391,11 @@ impl HubState {
     }
 
     fn publish_stats(&self) {
+        let waiting_count = self.budget.deferred.len() + self.parking.watchers.len();
         *self.shared.stats.lock() = HubStats {
             watchers: self.watchers.len() as u64,
             synced: self.synced_count as u64,
-            catching_up: (self.catching_up.len() + self.listing.len() + self.parking.watchers.len())
-                as u64,
+            catching_up: (self.catching_up.len() + self.listing.len() + waiting_count) as u64,
             blocked: self.blocked_count as u64,
             watchers_bytes: self.watchers_bytes as u64,
             events_delivered: self.events_delivered,

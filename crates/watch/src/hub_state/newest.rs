@@ -74,7 +74,7 @@ impl HubState {
         if run.is_last_part() {
             let is_synced =
                 |number: &u32| matches!(self.watcher(*number).state, State::Synced { .. });
-            let synced: Vec<u32> = self.collected.keys().copied().filter(is_synced).collect();
+            let synced: Vec<u32> = self.responses.keys().copied().filter(is_synced).collect();
             synced.into_iter().for_each(|number| self.send_collected(number, run.last));
         }
         Ok(!matches.is_empty())

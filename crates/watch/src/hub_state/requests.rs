@@ -28,8 +28,8 @@ const STATE_IS_CURRENT: &str =
     "a watch with state begins at the current revision: start_revision must be 0";
 
 impl HubState {
-    /// Answers some of the pending requests. Returns true if there are more.
-    pub(super) fn take_requests(&mut self) -> bool {
+    /// Answers some of the pending requests.
+    pub(super) fn take_requests(&mut self) {
         self.listed.extend(std::mem::take(&mut *self.shared.listed.lock()));
         let mut left = self.options().step_requests_max;
         while left > 0
@@ -37,9 +37,17 @@ impl HubState {
         {
             // A stream without requests counts as well, since it may have watchers to unblock.
             left = left.saturating_sub(1 + self.serve_stream(&end, left));
-            self.continue_fragments(end.slot());
+            self.continue_large_response(end.slot());
         }
-        !self.listed.is_empty()
+    }
+
+    /// Lists a stream for the next step.
+    pub(super) fn list_stream(&mut self, slot: u32) {
+        let end = self.stream_mut(slot).end.clone();
+        let was_listed = std::mem::replace(&mut end.channel.lock().is_listed, true);
+        if !was_listed {
+            self.listed.push_back(end);
+        }
     }
 
     /// Handles one listed stream. Returns the number of requests answered.

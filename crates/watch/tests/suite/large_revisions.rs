@@ -1,8 +1,12 @@
 //! A revision with very many events takes bounded memory and bounded steps.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use crate::support::{ALL, Bench, Client, TOO_LARGE, events, from, tell, watch, watch_range};
 use kvorum_types::KeyRange;
-use kvorum_watch::{Create, Options, Reply, Step};
+use kvorum_watch::{Create, Held, Meter, Options, Reply, Step};
 
 /// The numbers of keys that a test deletes at once.
 const KEY_COUNTS: [usize; 2] = [1000, 10_000];
@@ -193,4 +197,125 @@ fn a_cancel_or_a_compaction_ends_a_fragmented_response_before_the_replies_that_w
         assert!(client.stream.drain(ALL).is_empty());
         assert_eq!(bench.hub.stats().pending_bytes, 0);
     }
+}
+
+/// Watches the `count` keys from number `first` on, without fragments.
+fn keys_from(first: usize, count: usize) -> Create {
+    Create { key: key(first).into(), range_end: key(first + count).into(), ..Create::default() }
+}
+
+/// Reads all replies after each step, until the hub is idle. Returns each client's replies, and the most bytes that the hub
+/// held.
+fn read_promptly(bench: &Bench, clients: &[Client]) -> (Vec<Vec<Reply>>, u64) {
+    let mut replies = vec![Vec::new(); clients.len()];
+    let mut peak_bytes = 0;
+    for _ in 0..1_000_000 {
+        let mut is_busy = matches!(bench.hub.step(bench.now), Step::Again);
+        peak_bytes = peak_bytes.max(bench.hub.stats().pending_bytes);
+        for (client, replies) in clients.iter().zip(&mut replies) {
+            let more = client.stream.drain(ALL);
+            is_busy |= !more.is_empty();
+            replies.extend(more);
+        }
+        if !is_busy {
+            return (replies, peak_bytes);
+        }
+    }
+    panic!("the hub does not come to rest");
+}
+
+/// The number of events in each reply.
+fn event_counts(replies: &[Reply]) -> Vec<usize> {
+    replies.iter().map(|reply| reply.events.len()).collect()
+}
+
+/// Regression: each watcher collected its events until the end of the revision, and nothing limited their sum.
+#[test]
+fn watchers_of_many_prefixes_collect_a_large_revision_within_one_budget() {
+    // The keys of a prefix follow each other in the revision, or alternate so that all watchers collect at once.
+    for stride in [1, 101] {
+        let mut bench = filled(Options { collected_bytes_max: 10_000, ..options() }, 4000);
+        let creates = (0..40).map(|number| keys_from(number * 100, 100));
+        let clients: Vec<Client> = creates.map(|create| watching(&bench, [create])).collect();
+        let keys: Vec<String> = (0..4000).map(|number| key(number * stride % 4000)).collect();
+        bench.commit(&keys.iter().map(|key| (key.as_str(), None)).collect::<Vec<_>>());
+        bench.publish();
+        let (replies, peak_bytes) = read_promptly(&bench, &clients);
+        assert!(replies.iter().all(|replies| event_counts(replies) == [100]));
+        let response_bytes = replies[0][0].events.encoded_len() as u64;
+        // Beyond the budget are the response with priority, one chunk, and the overhead of queued replies.
+        assert!(peak_bytes <= 10_000 + 3 * response_bytes, "{peak_bytes} bytes");
+        assert_eq!(bench.hub.stats().synced, 40);
+    }
+}
+
+#[test]
+fn watchers_of_one_prefix_share_a_response_that_exceeds_the_budget() {
+    let mut bench = filled(Options { collected_bytes_max: 5000, ..options() }, 1000);
+    let creates = std::iter::repeat_n(whole(), 50).chain([watch("k/000000"), watch("k/000999")]);
+    let clients: Vec<Client> = creates.map(|create| watching(&bench, [create])).collect();
+    delete_all(&mut bench);
+    while matches!(bench.hub.step(bench.now), Step::Again) {
+        assert_eq!(bench.hub.stats().synced, 52);
+    }
+    let (replies, _) = read_promptly(&bench, &clients);
+    replies[..50].iter().for_each(|replies| assert_all_deleted(replies, 1000, false));
+    let address = |replies: &Vec<Reply>| replies[0].events.parts().last().unwrap().as_ptr();
+    assert_eq!(replies[..50].iter().map(address).collect::<BTreeSet<_>>().len(), 1);
+}
+
+#[test]
+fn clients_that_do_not_read_hold_none_of_the_budget() {
+    let mut bench = filled(Options { collected_bytes_max: 1000, ..options() }, 1000);
+    let unread = [[fragments(), whole()], [keys_from(0, 500), keys_from(1, 900)]];
+    let unread = unread.map(|creates| watching(&bench, creates));
+    let clients = [200, 400, 600].map(|first| watching(&bench, [keys_from(first, 300)]));
+    delete_all(&mut bench);
+    let (replies, _) = read_promptly(&bench, &clients);
+    assert!(replies.iter().all(|replies| event_counts(replies) == [300]));
+    let (replies, _) = read_promptly(&bench, &unread);
+    let counts = replies.iter().map(|replies| event_counts(replies).iter().sum::<usize>());
+    assert!(counts.eq([2000, 1400]));
+}
+
+/// Admits everything, and counts the large responses for which it is asked.
+#[derive(Debug)]
+struct CountingMeter(Arc<AtomicUsize>);
+
+impl Meter for CountingMeter {
+    fn update(&mut self, _: Held) {}
+
+    fn admits_watchers(&mut self, _: usize) -> bool {
+        true
+    }
+
+    fn admits_replies(&mut self) -> bool {
+        true
+    }
+
+    fn admits_large_response(&mut self, _: usize) -> bool {
+        self.0.fetch_add(1, Ordering::Relaxed);
+        true
+    }
+}
+
+/// Regression: one meter's answer also counted for watchers whose events took other memory.
+#[test]
+fn only_watchers_that_share_their_events_share_the_answer_of_a_meter() {
+    let mut bench = Bench::new(Options::default());
+    let asked_count = Arc::new(AtomicUsize::new(0));
+    let _streams = [("a", "b"), ("a", "b"), ("b", "c")].map(|(key, range_end)| {
+        let meter = Box::new(CountingMeter(asked_count.clone()));
+        let stream = bench.hub.open_metered(Arc::new(|| {}), meter).unwrap();
+        stream.create(watch_range(key, range_end));
+        stream
+    });
+    bench.settle();
+    let value = "v".repeat(32 << 10);
+    let keys = (0..260).flat_map(|number| [format!("a{number:03}"), format!("b{number:03}")]);
+    let keys: Vec<String> = keys.collect();
+    bench.commit(&keys.iter().map(|key| (key.as_str(), Some(value.as_str()))).collect::<Vec<_>>());
+    bench.publish();
+    bench.settle();
+    assert_eq!(asked_count.load(Ordering::Relaxed), 2);
 }

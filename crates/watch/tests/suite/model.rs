@@ -59,6 +59,21 @@ fn every_watcher_receives_exactly_its_events_when_most_revisions_are_read_in_par
     assert!(fragment_count > 500, "{fragment_count} fragments");
 }
 
+#[test]
+fn every_watcher_receives_exactly_its_events_when_large_revisions_are_collected_in_turns() {
+    for seed in 3000..3150 {
+        let options = Options {
+            step_bytes_max: 5,
+            queue_bytes_max: [60, 400][seed as usize % 2],
+            fragment_bytes: 200,
+            collected_bytes_max: [1, 40, 300][seed as usize % 3],
+            ..tiny()
+        };
+        let told = std::panic::catch_unwind(|| run(options, seed, 700));
+        told.unwrap_or_else(|_| panic!("seed {seed}"));
+    }
+}
+
 /// A place to replay a seed that failed.
 #[test]
 fn a_seed_to_look_into() {
