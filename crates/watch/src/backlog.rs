@@ -50,7 +50,7 @@ impl Backlog {
     }
 
     /// The watcher that is furthest behind.
-    pub fn oldest(&self) -> Option<Waiting> {
+    fn oldest(&self) -> Option<Waiting> {
         self.by_position.first().copied()
     }
 

@@ -45,7 +45,8 @@
 //!   revision.
 //! - A progress reply is sent only when all the watchers it covers are synced. It carries the hub's revision and is
 //!   queued after their events.
-//! - A synced watcher is not cancelled when a compaction overtakes the hub: see [`kvorum_mvcc::Follower`].
+//! - A synced watcher is not cancelled when a compaction overtakes the hub: see [`kvorum_mvcc::Follower`]. Nor is it when a
+//!   large revision sets it back, as long as its client reads: see `hub_state/retention.rs`.
 //! - A watcher that is catching up never waits for the whole scan of one that is further behind: see `backlog.rs`.
 //! - A stream's queue holds at most `queue_bytes_max` plus one response, and in addition short replies to cancel
 //!   requests, at most one per watcher. Cancel requests take effect at once, even if the client does not read. Of a large

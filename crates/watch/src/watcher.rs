@@ -124,6 +124,8 @@ pub(crate) struct StreamState {
     pub collected_bytes: usize,
     /// The one watcher that may collect more than the queue holds, or send fragments. It has a response.
     pub large_watcher: Option<u32>,
+    /// The last time at which one of its watchers advanced in a large revision.
+    pub large_revision_at: Option<Duration>,
     pub is_closing: bool,
 }
 
@@ -155,6 +157,7 @@ impl StreamState {
             watchers_bytes: 0,
             collected_bytes: 0,
             large_watcher: None,
+            large_revision_at: None,
             is_closing: false,
         }
     }

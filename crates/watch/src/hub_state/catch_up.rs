@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use kvorum_mvcc::{FileError, MissingRecord, Read, ReadError, View};
 use kvorum_types::Revision;
 
+use crate::backlog::Turn;
 use crate::hub_state::deliver::{Match, Refusal};
 use crate::hub_state::{HubState, fatal};
 use crate::run::Run;
@@ -19,20 +20,26 @@ const TINY_RUNS_PER_STEP: usize = 16;
 impl HubState {
     /// Sends the next run to some of the watchers that have reached it. Returns true if there may be more to do.
     pub(super) fn catch_up(&mut self) -> Result<bool, FileError> {
-        let view = self.shared.reader.view();
-        let Some(turn) = self.catching_up.next_turn(view.revision()) else { return Ok(false) };
+        let newest = self.shared.reader.view();
+        let Some(turn) = self.catching_up.next_turn(newest.revision()) else { return Ok(false) };
         let (from, _) = turn.first;
-        if from.main < view.compact_revision() {
-            self.cancel_all_before(view.compact_revision());
+        let Some(view) = self.retention.view_of(from.main, &newest).cloned() else {
+            self.cancel_overtaken(turn, &newest);
             return Ok(true);
-        }
+        };
         let (mut run, missing) = match self.read_past(&view, from) {
             Ok(read) => read,
+            Err(ReadError::Compacted) => {
+                self.retention.forget(&view);
+                return Ok(true);
+            }
             Err(error) => {
                 fatal(error)?;
                 return Ok(true);
             }
         };
+        // A protected watcher may get ahead of the hub.
+        self.retention.retain(&view);
         let read_bytes = run.bytes() + self.options().step_bytes_max.div_ceil(TINY_RUNS_PER_STEP);
         let reached = self.catching_up.reached(turn, run.end());
         let reached = reached.take(self.options().catch_up_watchers_max);
@@ -111,14 +118,17 @@ impl HubState {
         true
     }
 
-    fn cancel_all_before(&mut self, compact_revision: i64) {
-        for _ in 0..self.options().catch_up_watchers_max {
-            match self.catching_up.oldest() {
-                Some((position, number)) if position.main < compact_revision => {
-                    self.cancel_compacted(number, compact_revision);
-                }
-                _ => return,
-            }
+    /// Cancels the watcher of a turn, whose next revision is compacted, and some others of which that is true.
+    fn cancel_overtaken(&mut self, turn: Turn, newest: &View) {
+        let compact_revision = newest.compact_revision();
+        let behind = self.catching_up.reached(turn, Revision::new(compact_revision, 0));
+        let overtaken: Vec<u32> = behind
+            .take(self.options().catch_up_watchers_max)
+            .filter(|(position, _)| self.retention.view_of(position.main, newest).is_none())
+            .map(|(_, number)| number)
+            .collect();
+        for number in overtaken {
+            self.cancel_compacted(number, compact_revision);
         }
     }
 }

@@ -149,6 +149,9 @@ impl HubState {
         matches: &[Match],
         revision: i64,
     ) -> Result<Vec<Refused>, FileError> {
+        if run.is_part() {
+            matches.iter().flat_map(|it| &it.watchers).for_each(|it| self.mark_stream_busy(*it));
+        }
         let mut encoder = Encoder::new(run, view);
         let mut refused = Vec::new();
         // Consecutive ranges with the same changes share their chunks.

@@ -14,7 +14,8 @@
 //! A watcher that has to wait, for whatever reason, is **rewound**: it drops what it has collected, and later reads the revision
 //! from its beginning. Only a watcher that has sent a fragment continues where it was.
 //!
-//! No view is held for a blocked watcher. So a compaction beyond the revision cancels it, even between two fragments.
+//! A watcher that was synced survives compactions while it waits, [within limits](super::retention). Any other is cancelled by a
+//! compaction beyond the revision, even between two fragments.
 
 use std::sync::Arc;
 
@@ -95,6 +96,7 @@ impl HubState {
     /// full: the events take their memory already.
     pub(super) fn send_collected(&mut self, number: u32, revision: i64) {
         let Some(events) = self.take_collected(number).filter(|it| !it.is_empty()) else { return };
+        self.mark_stream_busy(number);
         let watcher = self.watcher_mut(number);
         watcher.had_events = true;
         let &mut Watcher { stream, watch_id, .. } = watcher;

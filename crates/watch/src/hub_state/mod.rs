@@ -24,19 +24,21 @@ mod newest;
 mod parking;
 mod progress;
 mod requests;
+mod retention;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvorum_mvcc::{FileError, Follower, ReadError};
+use kvorum_mvcc::{FileError, Follower, Read, ReadError};
 use kvorum_types::Revision;
 
 use self::budget::Budget;
 use self::large_revisions::Response;
 use self::parking::Parking;
 pub use self::parking::RepairCheck;
+use self::retention::Retention;
 use crate::backlog::Backlog;
 use crate::channel::{PushResult, StreamShared};
 use crate::hub_shared::{HubStats, Shared};
@@ -76,6 +78,7 @@ pub(crate) struct HubState {
     /// The responses of the watchers that have begun a large revision and not finished it.
     responses: BTreeMap<u32, Response>,
     budget: Budget,
+    retention: Retention,
     ranges: Ranges,
     watchers: Slab<Watcher>,
     streams: Slab<StreamState>,
@@ -116,6 +119,7 @@ impl HubState {
             next_sub: 0,
             responses: BTreeMap::new(),
             budget: Budget::default(),
+            retention: Retention::default(),
             ranges: Ranges::new(shared.options.seed),
             shared,
             follower,
@@ -151,6 +155,7 @@ impl HubState {
         self.take_requests();
         let mut is_busy = self.close_streams();
         self.unpark();
+        self.check_retention();
         is_busy |= self.send_newest()?;
         self.cancel_noted();
         is_busy |= self.catch_up()?;
@@ -171,7 +176,8 @@ impl HubState {
             self.follower.pause();
         }
         let progress_due = self.progress_due.first().map(|(due, _)| *due);
-        let due = progress_due.into_iter().chain(self.parking.due()).min();
+        let due =
+            [progress_due, self.parking.due(), self.retention.due()].into_iter().flatten().min();
         Ok(Step::Wait(due.map(|due| due.saturating_sub(self.now))))
     }
 
@@ -215,8 +221,17 @@ impl HubState {
 
     /// Skips the published changes. No synced watcher may need them.
     fn skip_published(&mut self) {
-        self.revision = self.revision.max(self.shared.reader.revision());
+        let published = self.shared.reader.revision();
         self.next_sub = 0;
+        loop {
+            // This also drops the views that the follower has kept of the skipped revisions.
+            let view = self.follower.view_from(self.revision + 1);
+            if self.revision >= published {
+                return;
+            }
+            self.retention.retain(&view);
+            self.revision = view.revision().clamp(self.revision + 1, published);
+        }
     }
 
     fn watcher(&self, number: u32) -> &Watcher {
@@ -282,6 +297,9 @@ impl HubState {
         if matches!(state, State::Blocked | State::Deferred { .. } | State::Parked) {
             self.rewind(number);
         }
+        if matches!(state, State::Synced { .. } | State::Parked) {
+            self.retention.unprotect(number);
+        }
         let mut state = state;
         match &mut state {
             State::Synced { place } => {
@@ -331,6 +349,7 @@ impl HubState {
         self.leave(number);
         self.listings.remove(&number);
         self.take_collected(number);
+        self.retention.unprotect(number);
         let Some(watcher) = self.watchers.remove(number) else { return };
         self.prev_kv_count -= usize::from(watcher.variant.prev_kv);
         let Watcher { watch_id, stream: slot, progress_revision, wants_progress, range, .. } =

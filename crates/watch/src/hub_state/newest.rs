@@ -68,9 +68,11 @@ impl HubState {
         let refused = delivered?;
         self.revision = self.revision.max(run.last);
         for (number, refusal) in refused {
+            self.protect(number);
             self.leave(number);
             self.hold_back(number, refusal);
         }
+        self.retention.retain(view);
         if run.is_last_part() {
             let is_synced =
                 |number: &u32| matches!(self.watcher(*number).state, State::Synced { .. });

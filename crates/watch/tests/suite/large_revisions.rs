@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use crate::support::{ALL, Bench, Client, TOO_LARGE, events, from, tell, watch, watch_range};
 use kvorum_types::KeyRange;
@@ -187,6 +188,9 @@ fn a_cancel_or_a_compaction_ends_a_fragmented_response_before_the_replies_that_w
         bench.settle();
         if is_compacted {
             bench.compact(4);
+            bench.settle();
+            // The view for a client that does not read is dropped.
+            bench.now += Duration::from_secs(30);
         } else {
             client.stream.cancel(0);
         }
@@ -318,4 +322,90 @@ fn only_watchers_that_share_their_events_share_the_answer_of_a_meter() {
     bench.publish();
     bench.settle();
     assert_eq!(asked_count.load(Ordering::Relaxed), 2);
+}
+
+/// Puts `k/000000` again and compacts to that revision, `count` times. Frees the compacted history.
+fn put_and_compact(bench: &mut Bench, count: usize) {
+    for _ in 0..count {
+        let revision = bench.put("k/000000", "again");
+        bench.compact(revision);
+    }
+    bench.maintain();
+}
+
+/// Regression: the hub itself held these watchers back, and then cancelled them because they were behind.
+#[test]
+fn synced_watchers_get_a_large_revision_and_the_next_ones_although_they_are_compacted_at_once() {
+    let whole = Create { prev_kv: true, ..whole() };
+    let fragments = Create { prev_kv: true, ..fragments() };
+    let streams = [
+        vec![vec![whole.clone()]],
+        vec![vec![fragments.clone()]],
+        vec![vec![whole.clone(), whole.clone()]],
+        vec![vec![fragments], vec![whole.clone(), whole]],
+    ];
+    for (streams, step_count) in streams.iter().flat_map(|it| [(it, 0), (it, 1), (it, 1000)]) {
+        let mut bench = filled(Options { collected_bytes_max: 1000, ..options() }, 1000);
+        let clients = streams.iter().map(|creates| watching(&bench, creates.clone()));
+        let clients: Vec<Client> = clients.collect();
+        delete_all(&mut bench);
+        (0..step_count).for_each(|_| _ = bench.hub.step(bench.now));
+        put_and_compact(&mut bench, 3);
+        (0..step_count).for_each(|_| _ = bench.hub.step(bench.now));
+        for (replies, creates) in read_promptly(&bench, &clients).0.iter().zip(streams) {
+            for watch_id in 0..creates.len() as i64 {
+                let own = replies.iter().filter(|reply| reply.watch_id == watch_id);
+                let all = own.flat_map(events);
+                let all =
+                    all.map(|event| (event.kv.unwrap().mod_revision, event.prev_kv.is_some()));
+                let expected = std::iter::repeat_n((3, true), 1000);
+                let expected = expected.chain([(4, false), (5, true), (6, true)]);
+                assert!(all.eq(expected), "watcher {watch_id} of {creates:?}, {step_count} steps");
+            }
+        }
+    }
+}
+
+#[test]
+fn views_are_retained_for_as_long_as_the_client_reads() {
+    let mut bench = filled(options(), 2000);
+    let client = watching(&bench, [fragments(), whole()]);
+    delete_all(&mut bench);
+    put_and_compact(&mut bench, 1);
+    let mut replies = Vec::new();
+    while bench.hub.stats().synced < 2 || replies.is_empty() {
+        bench.settle();
+        bench.now += Duration::from_secs(20);
+        bench.settle();
+        replies.extend(client.stream.drain(ALL));
+        assert!(replies.iter().all(|reply| !reply.canceled));
+    }
+    assert_eq!(event_counts(&replies).iter().sum::<usize>(), 2 * 2001);
+    assert!(bench.now > Duration::from_secs(100));
+    assert!(matches!(bench.hub.step(bench.now), Step::Wait(None)), "no view waits to be dropped");
+}
+
+#[test]
+fn a_watcher_is_cancelled_if_it_falls_too_many_compactions_behind() {
+    let mut bench = filled(options(), 1000);
+    let client = watching(&bench, [fragments()]);
+    delete_all(&mut bench);
+    for _ in 0..9 {
+        put_and_compact(&mut bench, 1);
+        bench.settle();
+    }
+    assert_eq!(bench.told(&client).last().unwrap(), "0 canceled at 0 compacted 12");
+}
+
+#[test]
+fn a_watcher_is_cancelled_if_the_store_frees_the_segments_of_its_view() {
+    let mut bench = filled(options(), 10_000);
+    let client = watching(&bench, [fragments()]);
+    delete_all(&mut bench);
+    bench.maintain();
+    bench.settle();
+    put_and_compact(&mut bench, 1);
+    bench.settle();
+    bench.free_all_segments();
+    assert_eq!(bench.told(&client).last().unwrap(), "0 canceled at 0 compacted 4");
 }

@@ -99,6 +99,11 @@ impl Bench {
         panic!("the maintainer does not come to rest");
     }
 
+    /// Frees the store's segments, although views hold them.
+    pub fn free_all_segments(&self) {
+        self.directory.remove_all().unwrap();
+    }
+
     /// Steps the hub until it is idle.
     pub fn settle(&self) {
         for _ in 0..1_000_000 {
