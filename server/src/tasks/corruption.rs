@@ -1,12 +1,8 @@
 //! etcd's corruption checks: collects the hashes of all members, and raises the alarms that [`kvorum_policy::hashes`] decides.
 //!
 //! The leader checks periodically and after compactions. A member that does not answer, lags, or is compacted to another
-//! revision is compared at the next check. Differences from etcd:
-//!
-//! | | etcd | here |
-//! |---|---|---|
-//! | periodic check | alarm for the first member unlike the leader | alarm for the members unlike the majority |
-//! | compactions checked | the last ten, until one was compared on all members | the last one |
+//! revision is compared at the next check. The periodic check raises the alarm for the members that differ from the majority,
+//! while etcd raises it for the first member that differs from the leader.
 //!
 //! The check after a compaction reads no data: it compares the hashes that the compaction has computed on each member. The other
 //! checks read all data on every member.
@@ -99,11 +95,9 @@ pub(crate) async fn watch(
         let mut compared_revision = 0;
         while let Some(interval) = checks.compaction_interval {
             sleep(interval).await;
-            let hashes = member.reader().store().compaction_hashes();
-            let revision = hashes.last().map_or(0, |newest| newest.revision);
             if member.status().is_leader
-                && revision > compared_revision
-                && check_compaction(&member, &transport, revision).await
+                && let Some(revision) =
+                    check_compactions(&member, &transport, compared_revision).await
             {
                 compared_revision = revision;
                 done.compactions.fetch_add(1, Ordering::Relaxed);
@@ -147,13 +141,28 @@ async fn check_newest(
     Some((round, corrupt))
 }
 
-/// Compares all members at a compacted revision, and raises alarms. True if all of them hold the same data.
-async fn check_compaction(member: &CoreMember, transport: &PeerTransport, revision: i64) -> bool {
-    let hashes = Hashes::OfCompaction(revision);
-    let Some(round) = conclusive_round(member, transport, hashes).await else { return false };
-    let corrupt = round.corrupt(None);
-    raise_alarms(member, &round, &corrupt).await;
-    corrupt.is_empty() && round.is_complete()
+/// Compares all members at the compactions after a revision, and raises alarms. Returns the newest compaction at which all members
+/// hold the same data. With frequent compactions, a slow member may never have the hash of the very last one.
+async fn check_compactions(
+    member: &CoreMember,
+    transport: &PeerTransport,
+    after_revision: i64,
+) -> Option<i64> {
+    let kept = member.reader().store().compaction_hashes();
+    let revisions = kept.into_iter().rev().map(|kept| kept.revision);
+    let revisions: Vec<i64> = revisions.filter(|revision| *revision > after_revision).collect();
+    for revision in revisions {
+        let round = conclusive_round(member, transport, Hashes::OfCompaction(revision)).await?;
+        let corrupt = round.corrupt(None);
+        if !corrupt.is_empty() {
+            raise_alarms(member, &round, &corrupt).await;
+            return None;
+        }
+        if round.is_complete() {
+            return Some(revision);
+        }
+    }
+    None
 }
 
 async fn raise_alarms(member: &CoreMember, round: &Round, corrupt: &BTreeSet<MemberId>) {
