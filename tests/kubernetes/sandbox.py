@@ -4,6 +4,8 @@ The network has the test's addresses and no way out. The root file system is rea
 is process 1, so the kernel ends every server when the test ends. A test with containers also uses cgroups.py and views.py.
 
 While a test runs, `FOLDER/enter [COMMAND]` runs a shell or a command in its namespaces.
+
+KUBERNETES_DIR names a folder with programs of another Kubernetes. Those that it lacks come from `fetch-kubernetes`.
 """
 
 import argparse
@@ -95,7 +97,7 @@ def launch(tools: Sequence[str], programs: Sequence[str], has_containers: bool) 
         if not os.access(file, os.X_OK):
             sys.exit(f"{file} is no program: build kvorum, or set KVORUM_DIR")
     etcd = os.environ.get("ETCD_DIR") or fetch(ROOT / "tests/compat/fetch-etcd")
-    path = ":".join([os.path.abspath(etcd), *(fetch(HERE / script) for script in tools), SYSTEM_PATH])
+    path = ":".join([os.path.abspath(etcd), *other_kubernetes(), *(fetch(HERE / script) for script in tools), SYSTEM_PATH])
     environment = {RUNTIMES_VARIABLE: fetch(HERE / "fetch-runtimes")} if has_containers else {}
     folder = Path(tempfile.mkdtemp(prefix="kvorum-kubernetes-"))
     # Copies, because the user of the service may have no access to the repository.
@@ -116,6 +118,17 @@ def launch(tools: Sequence[str], programs: Sequence[str], has_containers: bool) 
             shutil.rmtree(bulky)
     print(f"logs and data are in {folder}")
     return code
+
+
+def other_kubernetes() -> list[str]:
+    """The folder in KUBERNETES_DIR, if that is set."""
+    folder = os.environ.get("KUBERNETES_DIR")
+    if not folder:
+        return []
+    # Otherwise a mistyped name would test the pinned version.
+    if not shutil.which("kube-apiserver", path=folder):
+        sys.exit(f"KUBERNETES_DIR is {folder}, which has no kube-apiserver")
+    return [os.path.abspath(folder)]
 
 
 def supervise(folder: Path, environment: dict[str, str], has_containers: bool) -> int:
