@@ -17,7 +17,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::hub_state::HubState;
-use crate::hub_state::deliver::Match;
 use crate::run::Variant;
 use crate::watcher::State;
 
@@ -89,12 +88,11 @@ impl Admitted {
 }
 
 impl HubState {
-    /// Decides which chunks the watchers of `matches` may collect. All these ranges hold the same changes.
-    pub(super) fn admitted_chunks(&self, matches: &[Match]) -> Admitted {
+    /// Decides which chunks the watchers for which `is_matched` is true may collect. Their ranges all hold the same changes.
+    pub(super) fn admitted_chunks(&self, is_matched: impl Fn(&u32) -> bool) -> Admitted {
         if !self.is_budget_full() {
             return Admitted::All;
         }
-        let is_matched = |number: &u32| matches.iter().any(|it| it.watchers.contains(number));
         match self.budget.priority.filter(is_matched) {
             Some(number) => Admitted::Only(self.watcher(number).variant),
             None => Admitted::Nothing,

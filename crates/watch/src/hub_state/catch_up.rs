@@ -9,7 +9,8 @@ use kvorum_mvcc::{FileError, MissingRecord, Read, ReadError, View};
 use kvorum_types::Revision;
 
 use crate::backlog::Turn;
-use crate::hub_state::deliver::{Match, Refusal};
+use crate::hub_state::deliver::Match;
+use crate::hub_state::refusal::Refusal;
 use crate::hub_state::{HubState, fatal};
 use crate::run::Run;
 use crate::watcher::State;

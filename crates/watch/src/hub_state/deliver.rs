@@ -14,6 +14,7 @@ use crate::encoder::Encoder;
 use crate::hub_state::HubState;
 use crate::hub_state::budget::Admitted;
 use crate::hub_state::large_revisions::ChunkCost;
+use crate::hub_state::refusal::{Cause, Refusal, Refused};
 use crate::queue::QueuedEvents;
 use crate::ranges::{Ranges, UNMATCHED};
 use crate::reply::Reply;
@@ -31,32 +32,6 @@ pub(super) struct Match {
     pub watchers: Vec<u32>,
     /// The indexes of these changes in the run.
     pub changes: ChangeIndexes,
-}
-
-/// A watcher that cannot go on for now.
-pub(super) type Refused = (u32, Refusal);
-
-/// The reason why a watcher cannot go on.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Refusal {
-    /// The position at which it continues.
-    next: Revision,
-    cause: Cause,
-}
-
-/// The thing for which a watcher waits.
-#[derive(Clone, Copy, Debug)]
-enum Cause {
-    Client,
-    Budget,
-    Damaged(Revision),
-}
-
-impl Refusal {
-    /// The refusal of a watcher that waits for its client, and then continues at `next`.
-    pub fn blocked(next: Revision) -> Refusal {
-        Refusal { next, cause: Cause::Client }
-    }
 }
 
 /// The chunk of each variant: `None` if not built yet, `Some(None)` if it has no events.
@@ -159,7 +134,11 @@ impl HubState {
             let changes = &group[0].changes;
             let mut chunks = Chunks::default();
             let mut costs = <[ChunkCost; Variant::COUNT]>::default();
-            let admitted = if run.is_part() { self.admitted_chunks(group) } else { Admitted::All };
+            let admitted = if run.is_part() {
+                self.admitted_chunks(|number| group.iter().any(|it| it.watchers.contains(number)))
+            } else {
+                Admitted::All
+            };
             for &number in group.iter().flat_map(|matched| &matched.watchers) {
                 let &Watcher { variant, next_revision: from, .. } = self.watcher(number);
                 if !admitted.includes(variant)

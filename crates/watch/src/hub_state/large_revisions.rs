@@ -21,7 +21,7 @@ use std::sync::Arc;
 
 use crate::hub_state::HubState;
 use crate::hub_state::budget::Charge;
-use crate::hub_state::deliver::{Refusal, Refused};
+use crate::hub_state::refusal::{Refusal, Refused};
 use crate::queue::REPLY_BYTES;
 use crate::reply::{Events, Reply};
 use crate::run::{Chunk, Run};

@@ -23,6 +23,7 @@ mod listing;
 mod newest;
 mod parking;
 mod progress;
+mod refusal;
 mod requests;
 mod retention;
 
