@@ -28,7 +28,7 @@ use crate::config::flags::table::PROFILE;
 
 const MIB: usize = 1 << 20;
 
-/// Each thread that builds the index holds a key table and its sorted copy, which is about 20 MiB.
+/// Each thread that builds the index holds a whole key table and a copy of its keys, so their number limits the memory.
 const INDEX_THREADS_MAX: usize = 8;
 
 /// A set of defaults for a kind of machine.
