@@ -1,5 +1,7 @@
 //! The key table: for each change of a segment its slot, the checksum of its record, and the record without the value.
 
+use std::io::{self, Write};
+
 use super::Seal;
 use super::compression::may_expand_to;
 use super::file::SegmentFile;
@@ -70,22 +72,33 @@ impl KeyTable {
         .fuse()
     }
 
-    /// The table as a whole, whose length and checksum a [`Seal`] has.
-    pub fn encode(&self) -> Vec<u8> {
+    /// The length and the checksum of the encoded table, which a [`Seal`] has.
+    pub fn bytes_and_checksum(&self) -> (usize, u32) {
+        let header = self.encode_header();
+        let checksum = crc32c::crc32c_append(crc32c::crc32c(&header), &self.entries);
+        (header.len() + self.entries.len(), checksum)
+    }
+
+    /// Encodes and compresses the table for the file. The entries are streamed, because a copy would take megabytes.
+    pub fn compress(&self) -> io::Result<Vec<u8>> {
+        let header = self.encode_header();
+        let mut encoder = zstd::Encoder::new(Vec::new(), LEVEL)?;
+        encoder.set_pledged_src_size(Some((header.len() + self.entries.len()) as u64))?;
+        encoder.write_all(&header)?;
+        encoder.write_all(&self.entries)?;
+        encoder.finish()
+    }
+
+    /// The part of the encoded table that comes before the entries.
+    fn encode_header(&self) -> Vec<u8> {
         let (offset, dictionary) = self
             .dictionary
             .as_ref()
             .map_or((0, b"".as_slice()), |(offset, bytes)| (*offset, bytes.as_slice()));
-        let mut bytes = Vec::with_capacity(dictionary.len() + self.entries.len() + 16);
-        varint::put(&mut bytes, offset);
-        varint::put_bytes(&mut bytes, dictionary);
-        bytes.extend_from_slice(&self.entries);
-        bytes
-    }
-
-    /// Compresses an encoded table for the file.
-    pub fn compress(encoded: &[u8]) -> std::io::Result<Vec<u8>> {
-        zstd::bulk::compress(encoded, LEVEL)
+        let mut header = Vec::new();
+        varint::put(&mut header, offset);
+        varint::put_bytes(&mut header, dictionary);
+        header
     }
 
     /// Reads a table from the bytes in the file. None if it is not the one of `seal`.
@@ -94,7 +107,10 @@ impl KeyTable {
             return None;
         }
         let mut encoded = zstd::bulk::decompress(stored, seal.table_bytes as usize).ok()?;
-        let mut rest = Some(encoded.as_slice()).filter(|encoded| seal.has_table(encoded))?;
+        if !seal.has_table((encoded.len(), crc32c::crc32c(&encoded))) {
+            return None;
+        }
+        let mut rest = encoded.as_slice();
         let offset = varint::take(&mut rest)?;
         let dictionary = varint::take_bytes(&mut rest)?;
         let dictionary = (offset != 0).then(|| (offset, dictionary.to_vec()));
@@ -104,9 +120,9 @@ impl KeyTable {
 }
 
 impl Seal {
-    /// True if this is the encoded key table of the segment.
-    pub(super) fn has_table(&self, encoded: &[u8]) -> bool {
-        encoded.len() == self.table_bytes as usize && crc32c::crc32c(encoded) == self.table_checksum
+    /// True if the segment's encoded key table has this length and checksum.
+    pub(super) fn has_table(&self, (bytes, checksum): (usize, u32)) -> bool {
+        bytes == self.table_bytes as usize && checksum == self.table_checksum
     }
 }
 

@@ -74,7 +74,7 @@ fn rebuild_key_table(file: &SegmentFile, seal: &Seal) -> Option<KeyTable> {
         table.push(slot, &record, crc32c::crc32c(record.bytes()));
     });
     table.dictionary = dictionary.map(|(offset, dictionary)| (offset, dictionary.bytes().to_vec()));
-    seal.has_table(&table.encode()).then_some(table)
+    seal.has_table(table.bytes_and_checksum()).then_some(table)
 }
 
 /// Visits the intact records of a segment without its key table, and skips all else. Returns the dictionary, with the

@@ -124,16 +124,16 @@ impl SegmentWriter {
         }
         let failed = FileError::io("seal a segment");
         self.table.dictionary = dictionary.as_ref().map(|(at, used)| (*at, used.bytes().to_vec()));
-        let encoded = self.table.encode();
-        let stored = KeyTable::compress(&encoded).map_err(&failed)?;
+        let (table_bytes, table_checksum) = self.table.bytes_and_checksum();
+        let stored = self.table.compress().map_err(&failed)?;
         let table_offset = slots.last().end();
         let seal = Seal {
             serial: file.serial,
             record_count: slots.last().ordinal,
             table_offset,
             file_bytes: table_offset + stored.len() as u64,
-            table_bytes: u32::try_from(encoded.len()).expect("a segment is full long before 4 GiB"),
-            table_checksum: crc32c::crc32c(&encoded),
+            table_bytes: u32::try_from(table_bytes).expect("a segment is full long before 4 GiB"),
+            table_checksum,
         };
         file.file.write_all_at(table_offset, &[&stored]).map_err(&failed)?;
         // XFS allocates ahead of a growing file, up to as much again, until the file is closed or truncated. And a write
