@@ -52,7 +52,6 @@ impl DeletedKeys {
     /// The key at a position among the deleted ones.
     pub fn get(&self, index: usize) -> Key<'_> {
         let mut places = self.places;
-        let place = if self.len() == self.keys.len() { Some(index) } else { places.nth(index) };
-        self.keys.get(place.expect("the index is below the number of keys"))
+        self.keys.get(places.nth(index).expect("the index is below the number of keys"))
     }
 }

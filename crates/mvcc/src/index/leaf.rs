@@ -124,6 +124,22 @@ impl Iterator for Places {
         Some(place as usize)
     }
 
+    /// Skips a run of neighbours at a time, because the positions of a deleted range are usually one run.
+    #[inline]
+    fn nth(&mut self, mut skipped_count: usize) -> Option<usize> {
+        while self.0 != 0 {
+            let start = self.0.trailing_zeros();
+            let run_count = (self.0 >> start).trailing_ones();
+            if skipped_count < run_count as usize {
+                self.0 &= u64::MAX << (start as usize + skipped_count);
+                break;
+            }
+            self.0 &= u64::MAX.unbounded_shl(start + run_count);
+            skipped_count -= run_count as usize;
+        }
+        self.next()
+    }
+
     fn size_hint(&self) -> (usize, Option<usize>) {
         let count = self.0.count_ones() as usize;
         (count, Some(count))
@@ -131,3 +147,24 @@ impl Iterator for Places {
 }
 
 impl ExactSizeIterator for Places {}
+
+#[cfg(test)]
+mod tests {
+    use kvorum_random::Random;
+
+    use super::*;
+
+    #[test]
+    fn skipping_positions_gives_the_same_as_taking_them_one_by_one() {
+        let mut random = Random::new(1);
+        let scattered = std::iter::repeat_with(|| random.number()).take(100);
+        for bits in [0, 1, 1 << 63, 0xff00, u64::MAX].into_iter().chain(scattered) {
+            let all: Vec<usize> = Places(bits).collect();
+            for skipped_count in 0..=LEAF_KEYS_MAX {
+                let mut places = Places(bits);
+                assert_eq!(places.nth(skipped_count), all.get(skipped_count).copied(), "{bits:x}");
+                assert!(places.eq(all.iter().copied().skip(skipped_count + 1)), "{bits:x}");
+            }
+        }
+    }
+}
