@@ -7,6 +7,7 @@ import secrets
 import shutil
 import signal
 import statistics
+import subprocess
 import time
 from collections.abc import Callable, Iterator, Sequence
 
@@ -23,7 +24,7 @@ from scale_setup import (
     resident_bytes,
     wait_until_idle,
 )
-from servers import Member
+from servers import Member, clean_environment
 from store_rows import Figures, wait_until_settled
 
 PREFIX = "/registry/pods/"
@@ -32,7 +33,7 @@ PAGE_SMALL_KEYS, COMPACTION_SMALL_KEYS = 100_000, 1_000_000
 # A member returns freed memory after 30 s without requests. A shorter time gives the same state sooner.
 QUIET_PURGE_SECONDS = 2
 QUIET_PURGE_FLAG = f"--heap-quiet-purge={QUIET_PURGE_SECONDS}s"
-LEASE_TTL_SECONDS = 86_400
+LEASE_TTL_SECONDS, EXPIRING_TTL_SECONDS = 86_400, 20
 WRITES_SINCE_PAGE_REVISION = 1000
 COMPACTED_RECORDS, COMPACTION_ROUNDS = 10_000, 5
 LATENCY_PUTS_PER_SECOND, WIPED_PUTS_PER_SECOND = 1000, 2000
@@ -66,31 +67,55 @@ def memory(setup: ScaleSetup, figures: Figures, **order: bool) -> None:
 
 def delete(setup: ScaleSetup, figures: Figures, is_watched: bool) -> None:
     with setup.empty_store(MEMORY_KEYS, QUIET_PURGE_FLAG) as store:
+        def remove() -> None:
+            with store.load("watch-pods", total=1) if is_watched else contextlib.nullcontext():
+                store.call("del", "--prefix", PREFIX)
+
         store.fill(shuffle=True)
-        measure_removal(store, figures, ["del", "--prefix", PREFIX], is_watched)
+        measure_removal(store, figures, remove)
+
+
+def grant_lease(store: Store, ttl_seconds: int) -> int:
+    return int(json.loads(store.require("lease", "grant", ttl_seconds))["ID"])
 
 
 def revoke(setup: ScaleSetup, figures: Figures) -> None:
     with setup.empty_store(LEASE_KEYS, QUIET_PURGE_FLAG) as store:
-        lease_id = int(json.loads(store.require("lease", "grant", LEASE_TTL_SECONDS))["ID"])
+        lease_id = grant_lease(store, LEASE_TTL_SECONDS)
         store.fill(shuffle=True, lease=lease_id)
-        measure_removal(store, figures, ["lease", "revoke", f"{lease_id:x}"], is_watched=False)
+        measure_removal(store, figures, lambda: store.call("lease", "revoke", f"{lease_id:x}"))
 
 
-def measure_removal(store: Store, figures: Figures, command: Sequence[str], is_watched: bool) -> None:
-    """The memory and CPU of a command that removes all pods."""
-    def remove() -> None:
-        with store.load("watch-pods", total=1) if is_watched else contextlib.nullcontext():
-            # The server may time the request out and still apply it, so the count below decides whether it has worked.
-            store.call(*command)
+def expiry(setup: ScaleSetup, figures: Figures) -> None:
+    with setup.empty_store(LEASE_KEYS, QUIET_PURGE_FLAG) as store:
+        lease_id = grant_lease(store, EXPIRING_TTL_SECONDS)
+        command = [str(setup.kvorumctl), "--endpoints", store.member.endpoint, "lease", "keep-alive", f"{lease_id:x}"]
+        with subprocess.Popen(command, stdout=subprocess.DEVNULL, env=clean_environment()) as keep_alive:
+            def let_expire() -> None:
+                keep_alive.kill()
+                while pod_count(store):
+                    time.sleep(1)
 
-    figures["keys"] = store.key_count
+            try:
+                store.fill(shuffle=True, lease=lease_id)
+                measure_removal(store, figures, let_expire)
+            finally:
+                keep_alive.kill()
+
+
+def pod_count(store: Store) -> int:
+    return int(json.loads(store.require("get", "--prefix", PREFIX, "--limit=1")).get("count", 0))
+
+
+def measure_removal(store: Store, figures: Figures, remove: Callable[[], object]) -> None:
+    """The memory and CPU of removing all pods. The server may time a request out and still apply it, so counts decide success."""
+    figures["keys"] = pod_count(store)
     rest_bytes = resident_bytes_at_rest(store)
     reset_peak(store.member)
     cpu = cpu_until_idle(store.member, remove)
     added_bytes, error = peak_bytes(store.member) - rest_bytes, store.setup.last_error
-    if left_count := json.loads(store.require("get", "--prefix", PREFIX, "--limit=1")).get("count", 0):
-        raise MeasurementError(f"{left_count} keys are left after {' '.join(command)}: {error}")
+    if left_count := pod_count(store):
+        raise MeasurementError(f"{left_count} keys are left: {error}")
     figures |= {"added": 100 * added_bytes / rest_bytes, "cpu": cpu / store.key_count * 1e6}
 
 
@@ -103,7 +128,7 @@ def start(setup: ScaleSetup, figures: Figures) -> None:
         if name == "cold":
             drop_page_cache(store.member)
         seconds = store.start()
-        if (count := json.loads(store.require("get", "--prefix", PREFIX, "--limit=1")).get("count", 0)) != store.key_count:
+        if (count := pod_count(store)) != store.key_count:
             raise MeasurementError(f"the store has {count} keys of {store.key_count} after a start")
         figures[name] = seconds
         wait_until_idle(store.member)
