@@ -104,6 +104,11 @@ impl Node {
         }
     }
 
+    /// True for a leaf that has exactly one key.
+    pub fn is_single_key(&self) -> bool {
+        matches!(self, Node::Leaf(leaf) if leaf.len() == 1)
+    }
+
     fn summary(&self) -> Summary {
         match self {
             Node::Leaf(leaf) => leaf.summary(0..leaf.len()),
@@ -162,6 +167,12 @@ impl Branch {
             let middle = lower.len() / 2;
             self.split_child_at(place, middle);
         }
+    }
+
+    /// Removes a child, whose range then belongs to a neighbour.
+    pub fn remove_child(&mut self, place: usize) {
+        self.children.remove(place);
+        Arc::make_mut(&mut self.separators).remove(place.saturating_sub(1));
     }
 
     /// Brings the reference counts of all children into the processor's cache. Plain reads wait for memory side by side, while

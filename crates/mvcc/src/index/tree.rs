@@ -23,6 +23,8 @@ use super::walk::{Direction, Step, Walk};
 const HEIGHT_MAX: usize = 20;
 
 /// The tree. A clone is an immutable snapshot and costs one reference count.
+///
+/// - Only the root can be an empty leaf.
 #[derive(Clone, Debug)]
 pub(crate) struct Tree {
     root: Subtree,
@@ -204,6 +206,10 @@ impl Tree {
             if branch.children[place].node().is_small() && branch.children.len() > 1 {
                 branch.join_child(place);
                 place = branch.place_of(key);
+            }
+            // A leaf with one long key is never small, and no later removal would visit it once it is empty.
+            if branch.children[place].node().is_single_key() && branch.children.len() > 1 {
+                break branch.remove_child(place);
             }
             subtree = &mut branch.children[place];
         }
@@ -421,6 +427,22 @@ mod tests {
             tree.remove(&key, head);
         }
         check(&tree, &Model::new(), &mut random);
+    }
+
+    /// Regression test: a leaf whose last key was long stayed in the tree for ever, with the memory of its keys.
+    #[test]
+    fn removing_long_keys_frees_their_leaves() {
+        let head = Head::live(2, 2, 1, 0, 0);
+        for key_bytes in [10, 800, 2000, 5000] {
+            let key = |number: u64| [&number.to_be_bytes()[..], &vec![b'x'; key_bytes]].concat();
+            for stride in [1, 499, 7919] {
+                let mut tree = Tree::default();
+                (0..500).for_each(|number| _ = tree.update(&key(number), |_| head));
+                (0..500).for_each(|step| tree.remove(&key(step * stride % 500), head));
+                let is_one_leaf = matches!(tree.root.node(), Node::Leaf(_));
+                assert!(is_one_leaf, "keys of {key_bytes} bytes, removed by {stride}");
+            }
+        }
     }
 
     #[test]
