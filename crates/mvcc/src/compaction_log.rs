@@ -54,9 +54,10 @@ impl CompactionLog {
         hash.into_iter().for_each(|hash| push_limited(&mut self.hashes, hash));
     }
 
-    /// Takes over the hashes of the store that this one replaces, which has the same history.
-    pub fn inherit(&mut self, replaced: &CompactionLog) {
-        self.hashes.clone_from(&replaced.hashes);
+    /// Takes over the hashes of the store whose segments this one continues. A store with other segments must not have them,
+    /// because they say nothing about its data.
+    pub fn inherit(&mut self, hashes: Vec<HashResult>) {
+        self.hashes = hashes.into();
     }
 
     pub fn find(&self, revision: i64) -> CompactionHash {

@@ -191,7 +191,6 @@ impl Store {
     pub fn adopt(&mut self, fresh: Opened) {
         let Opened { store, maintainer, .. } = fresh;
         *self.hub.requests.adopted.lock() = Some(maintainer.into_core());
-        store.engine.compactions.lock().inherit(&self.engine.compactions.lock());
         let cut = self.hub.followers.cut();
         self.hub.followers.keep(&View::new(self.engine.state()));
         self.hub.engine.store(store.engine.clone());

@@ -38,6 +38,7 @@ use crate::content::Content;
 use crate::engine::Engine;
 use crate::error::{FileError, StoreError};
 use crate::garbage::Garbage;
+use crate::hash::HashResult;
 use crate::maintainer::hashing::Hashing;
 use crate::maintainer::passes::Passes;
 use crate::maintainer::plan::Planner;
@@ -86,6 +87,7 @@ pub(crate) struct ForkParts {
 pub(crate) struct SweepProgress {
     sweep: Sweep,
     hashing: Hashing,
+    hashes: Vec<HashResult>,
 }
 
 impl fmt::Debug for Worker {
@@ -259,10 +261,12 @@ impl Core {
     /// `progress` is None if `garbage` has all changes that the state's compaction has made superfluous.
     pub fn new(engine: Arc<Engine>, garbage: Garbage, progress: Option<SweepProgress>) -> Core {
         let state = engine.state();
-        let SweepProgress { sweep, hashing } = progress.unwrap_or_else(|| SweepProgress {
+        let SweepProgress { sweep, hashing, hashes } = progress.unwrap_or_else(|| SweepProgress {
             sweep: Sweep::new(&state),
             hashing: Hashing::default(),
+            hashes: Vec::new(),
         });
+        engine.compactions.lock().inherit(hashes);
         engine.swept_revision.store(sweep.swept_revision(), Ordering::Release);
         let newest = state.content.segments.iter().next_back();
         let dictionary = newest.and_then(|segment| Some(segment.dictionary.clone()?.1));
@@ -351,7 +355,11 @@ impl Core {
             sealed: Sealed::new(source, segments, state.revisions(), tail.end()),
             state,
             garbage: self.garbage.clone(),
-            progress: SweepProgress { sweep: self.sweep.clone(), hashing: self.hashing.clone() },
+            progress: SweepProgress {
+                sweep: self.sweep.clone(),
+                hashing: self.hashing.clone(),
+                hashes: self.engine.compactions.lock().hashes(),
+            },
         })
     }
 

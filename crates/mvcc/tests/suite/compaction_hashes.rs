@@ -1,5 +1,6 @@
 //! The hashes that the maintainer computes for compactions. The random driver also compares them with the model.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use kvorum_disk::OpKind;
@@ -130,4 +131,17 @@ fn a_hash_needs_either_the_key_table_or_the_records_of_a_segment() {
         let expected = if is_lost { CompactionHash::Unknown } else { expected };
         assert_eq!(rig.reader().compaction_hash(revision), expected);
     }
+}
+
+/// Regression test: a member that a full snapshot had repaired still reported the hashes of its old data.
+#[test]
+fn hashes_outlive_an_increment_but_not_a_full_snapshot() {
+    let mut rig = filled(10);
+    compact_and_check(&mut rig);
+    let hashes = rig.reader().compaction_hashes();
+    let fork = rig.reader().forker().fork().unwrap();
+    rig.store.adopt(fork.open(&fork.sealed().listing(), HashMap::new(), |_| {}).unwrap());
+    assert_eq!(rig.reader().compaction_hashes(), hashes);
+    rig.store.adopt(rig.files.open(&fork.sealed().listing()));
+    assert_eq!(rig.reader().compaction_hashes(), []);
 }
