@@ -79,7 +79,7 @@ impl Hashing {
         let end_of = |main| state.content.change_at(Revision::new(main + 1, 0));
         let kept_end = end_of(compaction.previous_revision);
         let recent_end = end_of(compaction.revision);
-        // As in etcd, if no key is live, everything counts that the previous compaction kept.
+        // As in `View::hash`, if no key is live, everything counts that the previous compaction kept.
         let sweep_end =
             if has_live_key(state, compaction.revision) { recent_end } else { kept_end };
         let mut bucket = DigestBuilder::default();
