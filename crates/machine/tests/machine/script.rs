@@ -9,7 +9,7 @@ use std::path::Path;
 use bytes::Bytes;
 use goldenscript::{Context, Runner};
 use kvorum_disk::Disk;
-use kvorum_machine::stream::Chunks;
+use kvorum_machine::stream::{self, Chunks};
 use kvorum_machine::{MemberSeed, Outcome, Payload, RequestError, range, txn, validate};
 use kvorum_mvcc::Read;
 use kvorum_proto::entry::{CommandKind, MemberAttributes};
@@ -388,6 +388,7 @@ impl Script {
 }
 
 fn show_chunks(view: kvorum_mvcc::View, request: RangeRequest, chunk_bytes: usize) -> String {
+    let is_one_chunk = stream::is_one_chunk(&request);
     let mut chunks = match Chunks::new(view, request, chunk_bytes) {
         Ok(chunks) => chunks,
         Err(error) => return show::range_error(&error),
@@ -399,6 +400,8 @@ fn show_chunks(view: kvorum_mvcc::View, request: RangeRequest, chunk_bytes: usiz
             Ok(Some(chunk)) => {
                 let chunk = chunk.range_response.unwrap_or_default();
                 let keys = chunk.kvs.len();
+                let bytes = chunk.encoded_len();
+                assert!(is_one_chunk || keys <= 1 || bytes <= 2 * chunk_bytes, "{bytes} bytes");
                 match &chunk.header {
                     None => writeln!(out, "{keys} keys").unwrap(),
                     Some(header) => writeln!(

@@ -4,6 +4,9 @@ use std::ops::RangeInclusive;
 
 use crate::record::Record;
 
+/// The most bytes that revisions, version, lease and lengths add to a key and its value in a response.
+const RECORD_OVERHEAD_BYTES: u64 = 64;
+
 /// The keys that [`Read::select`](crate::Read::select) returns. The default is all keys, in ascending order.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Selection {
@@ -17,7 +20,8 @@ pub struct Selection {
     pub is_descending: bool,
     /// The most keys to return.
     pub key_count_max: usize,
-    /// The most bytes of keys and values to return. The first key is returned even if it has more.
+    /// The most bytes to return. A record counts with its key, its value, and 64 bytes for its other fields. The first record is
+    /// returned even if it has more.
     pub bytes_max: u64,
     /// True to build records from the index alone: key, revisions and version, without value and lease.
     pub keys_only: bool,
@@ -92,8 +96,9 @@ impl Selection {
         if self.is_descending { -rank } else { rank }
     }
 
-    /// True if the limits allow a result of this size.
+    /// True if the limits allow this many records, whose keys and values have this many bytes.
     pub(super) fn fits(&self, key_count: usize, bytes: u64) -> bool {
+        let bytes = bytes + key_count as u64 * RECORD_OVERHEAD_BYTES;
         key_count <= self.key_count_max && (bytes <= self.bytes_max || key_count == 1)
     }
 
