@@ -19,6 +19,7 @@ use tonic::Code;
 
 use crate::backup::saved::{restore, save, start, token};
 use crate::operators::doctor::finding;
+use crate::upgrade::make_leader;
 
 const CHECKS: CorruptionChecks = CorruptionChecks {
     interval: Some(Duration::from_millis(100)),
@@ -204,6 +205,35 @@ async fn a_difference_in_the_history_that_a_compaction_removes_raises_an_alarm()
     let endpoint = cluster.endpoint(0);
     endpoint.compact(3).await.unwrap();
     wait_for_alarm(&cluster, &endpoint, 2).await;
+}
+
+/// Regression test: the alarm named no member, because the two hashes that were left had no majority.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_alarm_names_the_right_member_if_another_has_lost_the_compactions_hash() {
+    let dir = TempDir::new().unwrap();
+    let is_checking = Arc::new(AtomicBool::new(false));
+    let checks_at_start = is_checking.clone();
+    let mut cluster = Cluster::of(3)
+        .configure(move |builder| {
+            let is_checking = checks_at_start.load(Ordering::Relaxed);
+            builder.corruption_checks(if is_checking { AT_COMPACTIONS } else { NEVER })
+        })
+        .prepare();
+    restore(&cluster, &backup(&dir, "good").await, &[]);
+    corrupt(&cluster, 2, &backup(&dir, "evil").await);
+    start(&mut cluster).await;
+
+    // Only member 0 checks, and it leads only after member 1 has lost the compaction's hash.
+    is_checking.store(true, Ordering::Relaxed);
+    cluster.stop(0).await;
+    cluster.restart(0).await;
+    is_checking.store(false, Ordering::Relaxed);
+    make_leader(&cluster, 2).await;
+    cluster.endpoint(1).compact(4).await.unwrap();
+    cluster.stop(1).await;
+    cluster.restart(1).await;
+    make_leader(&cluster, 0).await;
+    wait_for_alarm(&cluster, &cluster.endpoint(0), 2).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -37,7 +37,7 @@ async fn a_member_tells_its_version_of_kvorum() {
 }
 
 /// Transfers the leadership to a member, so that each version leads the other one.
-async fn make_leader(cluster: &Cluster, member: usize) {
+pub async fn make_leader(cluster: &Cluster, member: usize) {
     let id = cluster.id(member).await;
     // Under load a transfer may time out.
     eventually("the member to lead", async || match cluster.leader().await {
