@@ -6,7 +6,7 @@
 //! a short response.
 //!
 //! The first chunk has at most [`FIRST_CHUNK_KEYS`] key-values. As in etcd, that number doubles after each chunk that is smaller
-//! than half the target size. But a chunk also ends before a value that would take it above twice the target size. The index knows the
+//! than half the target size. But a chunk also ends before a record that would take it above twice the target size. The index knows the
 //! length of each value, so this holds even where large values follow thousands of small ones.
 //!
 //! A sort target without an order needs all records before the first one is known, so its response is a single chunk.
@@ -124,22 +124,13 @@ impl<R: Read> Chunks<R> {
 }
 
 impl Chunks<View> {
-    /// The estimated size of the next chunk in bytes. Nothing is read for it.
+    /// The estimated size of the next chunk in bytes, unless the response [is one chunk](is_one_chunk). Nothing is read for it.
     pub fn next_bytes(&self) -> usize {
-        if self.done || self.request.count_only {
+        if self.done || range::reads_index_alone(&self.request) {
             return 0;
         }
-        let sorted_keys = range::records_read_max(&self.request).unwrap_or(0) as u64;
-        let bytes = match (is_one_chunk(&self.request), range::reads_index_alone(&self.request)) {
-            (false, true) => 0,
-            (false, false) => {
-                let bytes = self.view.estimated_bytes(&self.keys, self.next_keys_max() as u64);
-                bytes.min(self.next_bytes_max())
-            }
-            (true, true) => self.view.estimated_key_bytes(&self.keys, sorted_keys),
-            (true, false) => self.view.estimated_bytes(&self.keys, sorted_keys),
-        };
-        usize::try_from(bytes).unwrap_or(usize::MAX)
+        let bytes = self.view.estimated_bytes(&self.keys, self.next_keys_max() as u64);
+        usize::try_from(bytes.min(self.next_bytes_max())).unwrap_or(usize::MAX)
     }
 }
 

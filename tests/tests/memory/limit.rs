@@ -4,13 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use kvorum_client::admin::{SetRequest, Settings};
+use kvorum_client::api::etcdserverpb::range_request::SortTarget;
 use kvorum_client::api::etcdserverpb::request_op::Request;
 use kvorum_client::api::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest};
 use kvorum_testkit::{Cluster, Endpoint, eventually};
 use tonic::Status;
 
 use crate::loads::then;
-use crate::{MIB, client_of};
+use crate::{MIB, client_of, peak_bytes};
 
 /// Keys stay in memory for good, unlike values. These take 90 MiB.
 const LONG_KEYS: usize = 90;
@@ -24,11 +25,7 @@ fn long_key(number: usize) -> Vec<u8> {
     key
 }
 
-/// Makes a member exceed a limit of 64 MiB by far.
-async fn exceed(cluster: &Cluster, member: usize) {
-    for number in 0..LONG_KEYS {
-        cluster.endpoint(member).put(long_key(number), "").await.unwrap();
-    }
+async fn set_hard_limit(cluster: &Cluster, member: usize) {
     let limits = Settings {
         soft_limit_bytes: Some(0),
         hard_limit_bytes: Some(64 * MIB),
@@ -36,6 +33,14 @@ async fn exceed(cluster: &Cluster, member: usize) {
     };
     let request = SetRequest { settings: Some(limits), ..SetRequest::default() };
     client_of(cluster, member).heap_set(request).await.unwrap();
+}
+
+/// Makes a member exceed a limit of 64 MiB by far.
+async fn exceed(cluster: &Cluster, member: usize) {
+    for number in 0..LONG_KEYS {
+        cluster.endpoint(member).put(long_key(number), "").await.unwrap();
+    }
+    set_hard_limit(cluster, member).await;
     let endpoint = cluster.endpoint(member);
     eventually("small puts to be refused", async || match endpoint.put("small", "").await {
         Ok(_) => Err(()),
@@ -87,6 +92,30 @@ async fn nested_operations_count_for_the_memory_limit() {
     // A deletion that does not return the old values is served.
     endpoint.txn(then([delete_all_long(false)])).await.unwrap();
     assert_eq!(count(&endpoint).await, 0);
+}
+
+/// Regression: the memory of a stream was estimated from the newest revision, and the read itself was not charged.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sorted_stream_of_deleted_keys_is_refused_before_it_is_read() {
+    const VALUE_COUNT: u64 = 200;
+    let mut cluster = Cluster::of(1).as_processes().start().await;
+    let endpoint = cluster.endpoint(0);
+    let mut revision = 0;
+    for number in 0..VALUE_COUNT {
+        let put = endpoint.put(format!("long/{number}"), vec![b'v'; MIB as usize]).await;
+        revision = put.unwrap().header.unwrap().revision;
+    }
+    endpoint.txn(then([delete_all_long(false)])).await.unwrap();
+    set_hard_limit(&cluster, 0).await;
+    let process = cluster.process(0).id();
+    let peak_before = peak_bytes(process);
+
+    let request = RangeRequest { revision, sort_target: SortTarget::Mod.into(), ..all_long() };
+    let first_chunk =
+        async { endpoint.kv().range_stream(request).await?.get_mut().message().await };
+    assert_is_for_memory(&first_chunk.await.unwrap_err());
+    let added_mib = peak_bytes(process).saturating_sub(peak_before) / MIB;
+    assert!(added_mib < VALUE_COUNT / 4, "{added_mib} MiB for {VALUE_COUNT} values of 1 MiB");
 }
 
 /// Regression: a put for which the leader had no memory failed all requests in the same batch.

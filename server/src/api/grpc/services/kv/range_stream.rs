@@ -1,4 +1,6 @@
 //! The RangeStream call: sends a range in chunks, and reads each chunk only after the one before it has been sent.
+//!
+//! A response that cannot be split has no limit on its size, so it is read and charged like that of Range.
 
 use std::sync::Arc;
 
@@ -10,6 +12,7 @@ use kvorum_proto::errors::EtcdError;
 use kvorum_proto::wire::{RangeRequest, RangeStreamResponse};
 use tokio::task::JoinSet;
 
+use super::unary::read_range;
 use crate::api::errors::CallError;
 use crate::api::grpc::call::reads::{self, FEW_KEYS, Reads, Size};
 use crate::api::grpc::call::{Call, end};
@@ -22,6 +25,11 @@ pub(crate) async fn range_stream(call: Call<'_>) -> Result<Messages, CallError> 
     let request: RangeRequest = call.accept()?;
     let context = call.context.clone();
     kvorum_machine::validate::range_stream(&request)?;
+    if is_one_chunk(&request) {
+        let into_chunk = |range| RangeStreamResponse { range_response: Some(range) };
+        let framed = read_range(&call, request, into_chunk).await?;
+        return Ok(Box::pin(stream::iter([Ok(framed)])));
+    }
     let mut leader_lost = JoinSet::new();
     if requires_leader(call.headers) {
         leader_lost.spawn(end::leader_lost(&context, true));
@@ -29,14 +37,13 @@ pub(crate) async fn range_stream(call: Call<'_>) -> Result<Messages, CallError> 
     context.admit_read(request.serializable).await?;
     // All chunks come from this one view, so the stream is consistent however slowly it is read.
     let view = context.view(&call.permit)?;
-    let is_large = is_one_chunk(&request) && reads::is_large_range(&view, &request);
     let chunk_bytes = context.config.clients.limits.max_request_bytes;
     let chunks =
         Chunks::new(view, request, chunk_bytes).map_err(|error| context.range_error(error))?;
     let permit = call.permit.clone();
     let account = call.account().clone();
     let streaming =
-        Streaming { context, permit, chunks: Some(chunks), is_large, leader_lost, account };
+        Streaming { context, permit, chunks: Some(chunks), is_large: false, leader_lost, account };
     Ok(Box::pin(stream::try_unfold(streaming, Streaming::next)))
 }
 

@@ -1,5 +1,6 @@
 //! The calls of the KV service that have one response.
 
+use std::convert::identity;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -8,7 +9,7 @@ use kvorum_mvcc::View;
 use kvorum_proto::entry::{CommandKind, RaiseLevel};
 use kvorum_proto::errors::EtcdError;
 use kvorum_proto::wire::{
-    CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest,
+    CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, RangeResponse, TxnRequest,
     request_op::Request,
 };
 use kvorum_types::KeyRange;
@@ -34,7 +35,7 @@ pub(crate) async fn range(call: Call<'_>) -> Result<Bytes, CallError> {
     validate::range(&request)?;
     context.telemetry.metrics.events.ranges.increment();
     let since = Instant::now();
-    let answer = read_range(&call, request).await;
+    let answer = read_range(&call, request, identity).await;
     context.telemetry.metrics.operations.count_range(since, answer.is_ok());
     context.telemetry.slow_requests.read(since, || format_range(&call));
     answer
@@ -50,14 +51,19 @@ fn format_range(call: &Call<'_>) -> String {
     )
 }
 
-async fn read_range(call: &Call<'_>, request: RangeRequest) -> Result<Bytes, CallError> {
+/// Reads a whole range, and encodes the message that `wrap` makes of the response.
+pub(super) async fn read_range<M: Message + 'static>(
+    call: &Call<'_>,
+    request: RangeRequest,
+    wrap: impl Fn(RangeResponse) -> M + Send + 'static,
+) -> Result<Bytes, CallError> {
     call.context.admit_read(request.serializable).await?;
     let view = call.context.view(&call.permit)?;
     let size = reads::size_of_range(&view, &request);
     let read = move |context: &Context, view: &View| {
         let mut response = range::range(view, &request)?;
         context.fill(&mut response.header);
-        Ok(response)
+        Ok(wrap(response))
     };
     call.reads().answer_from(view, size, read).await
 }
