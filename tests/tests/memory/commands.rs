@@ -102,7 +102,9 @@ async fn a_profile_is_saved_once_sampling_is_on() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("heap.pb.gz");
     answer(&cluster, &["set", "--profiling"]).await;
-    let (said, code) = kvorumctl(&cluster, &["profile", file.to_str().unwrap()]).await;
+    // The first profile reads the program's symbols, which takes longer than the default timeout on a busy machine.
+    let words = ["profile", "--command-timeout=2m", file.to_str().unwrap()];
+    let (said, code) = kvorumctl(&cluster, &words).await;
     assert_eq!((said.trim(), code), (&*format!("Profile saved at {}", file.display()), Some(0)));
     let saved = std::fs::read(&file).unwrap();
     assert!(saved.starts_with(&[0x1f, 0x8b]), "a gzipped file: {:?}", saved.get(..4));
