@@ -7,7 +7,7 @@
 //! | | run by | hashes | result |
 //! |---|---|---|---|
 //! | [`SelfCheck`] | each member, after each compaction | those that the compaction has computed anyway | an error in its log, and a finding of the doctor |
-//! | [`Round`] | the leader, with etcd's flags; any member, on request | after a compaction the same hashes, and otherwise all data, read anew | the CORRUPT alarm, which stops writes |
+//! | [`Round`] | the leader, with etcd's flags; any member, on request | all data, read anew; after a compaction the same hashes first, and all data only if those have no majority | the CORRUPT alarm, which stops writes |
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -17,7 +17,7 @@ use futures_util::future::join_all;
 use kvorum_machine::{Alarm, AlarmKind, Member};
 use kvorum_mvcc::{HashResult, Read};
 use kvorum_peer::{CoreMember, PeerRx, PeerTransport, PeerTx, answer_hash, ask_hash, ask_report};
-use kvorum_policy::hashes::{Answer, Committed, Round, UNKNOWN_MEMBER};
+use kvorum_policy::hashes::{Answer, Committed, Round, SELF_CHECK_INTERVAL, UNKNOWN_MEMBER};
 use kvorum_proto::admin::{CompareResponse, MemberData};
 use kvorum_proto::api::etcdserverpb::alarm_request::AlarmAction;
 use kvorum_proto::api::etcdserverpb::{AlarmRequest, AlarmType};
@@ -128,7 +128,7 @@ async fn check_newest(
     member: &CoreMember,
     transport: &PeerTransport,
 ) -> Option<(Round, BTreeSet<MemberId>)> {
-    let round = conclusive_round(member, transport).await?;
+    let round = conclusive_round(member, transport, Hashes::OfAllData).await?;
     member.read_barrier().await.ok()?;
     let revision = member.reader().store().revision();
     let compact_revision = member.reader().store().compact_revision();
@@ -152,12 +152,10 @@ async fn check_compactions(
     let revisions = kept.into_iter().rev().map(|kept| kept.revision);
     let revisions: Vec<i64> = revisions.filter(|revision| *revision > after_revision).collect();
     for revision in revisions {
-        let round = ask_all(member, transport, Hashes::OfCompaction(revision)).await?;
+        let round = conclusive_round(member, transport, Hashes::OfCompaction(revision)).await?;
         let corrupt = round.corrupt(None);
-        // A voter that has restarted lacks the hash, but it can still read its data and complete a majority.
-        if corrupt.contains(&UNKNOWN_MEMBER) {
-            let (round, corrupt) = check_newest(member, transport).await?;
-            return (corrupt.is_empty() && round.is_complete()).then_some(revision);
+        if corrupt.contains(&UNKNOWN_MEMBER) && alarm_by_all_data(member, transport).await? {
+            return None;
         }
         if !corrupt.is_empty() {
             raise_alarms(member, &round, &corrupt).await;
@@ -168,6 +166,18 @@ async fn check_compactions(
         }
     }
     None
+}
+
+/// Compares all data in order to name the corrupt member: a voter that has restarted lacks the hash of a compaction, but it can
+/// still read its data and complete a majority. Returns whether there is an alarm now. There is none if only the compacted history
+/// differed.
+async fn alarm_by_all_data(member: &CoreMember, transport: &PeerTransport) -> Option<bool> {
+    // The check is repeated at each interval, and must not read all data each time.
+    if member.reader().alarms().iter().any(|alarm| alarm.kind == AlarmKind::Corrupt) {
+        return Some(true);
+    }
+    let (_, corrupt) = check_newest(member, transport).await?;
+    Some(!corrupt.is_empty())
 }
 
 async fn raise_alarms(member: &CoreMember, round: &Round, corrupt: &BTreeSet<MemberId>) {
@@ -219,14 +229,22 @@ pub(crate) async fn check_at_start(
     Ok(())
 }
 
-/// Asks all members to hash all their data, as often as the policy needs.
-async fn conclusive_round(member: &CoreMember, transport: &PeerTransport) -> Option<Round> {
+/// Asks all members, as often as the policy needs.
+async fn conclusive_round(
+    member: &CoreMember,
+    transport: &PeerTransport,
+    hashes: Hashes,
+) -> Option<Round> {
     let mut round_count = 0;
     loop {
-        let round = ask_all(member, transport, Hashes::OfAllData).await?;
+        let round = ask_all(member, transport, hashes).await?;
         round_count += 1;
         if !round.needs_another(round_count) {
             return Some(round);
+        }
+        // A member whose compaction is still running answers at once, without the hash.
+        if matches!(hashes, Hashes::OfCompaction(_)) {
+            sleep(SELF_CHECK_INTERVAL).await;
         }
     }
 }

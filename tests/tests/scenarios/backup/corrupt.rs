@@ -97,8 +97,11 @@ async fn alarms(endpoint: &Endpoint) -> Result<Vec<pb::AlarmMember>, tonic::Stat
 
 /// Waits until there is exactly one alarm, for this member.
 async fn wait_for_alarm(cluster: &Cluster, endpoint: &Endpoint, bad: usize) -> pb::AlarmMember {
-    let id = cluster.server(bad).status().id.0;
-    let wanted = pb::AlarmMember { member_id: id, alarm: pb::AlarmType::Corrupt.into() };
+    wait_for_alarm_of(endpoint, cluster.server(bad).status().id.0).await
+}
+
+async fn wait_for_alarm_of(endpoint: &Endpoint, member_id: u64) -> pb::AlarmMember {
+    let wanted = pb::AlarmMember { member_id, alarm: pb::AlarmType::Corrupt.into() };
     eventually("the alarm", async || {
         let alarms = alarms(endpoint).await.map_err(|status| status.to_string())?;
         if alarms == [wanted] { Ok(()) } else { Err(format!("{alarms:?}, wanted {wanted:?}")) }
@@ -205,6 +208,21 @@ async fn a_difference_in_the_history_that_a_compaction_removes_raises_an_alarm()
     let endpoint = cluster.endpoint(0);
     endpoint.compact(3).await.unwrap();
     wait_for_alarm(&cluster, &endpoint, 2).await;
+}
+
+/// Regression test: without a majority all data was compared instead, and that agreed.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_difference_in_compacted_history_raises_an_alarm_without_a_majority_too() {
+    let dir = TempDir::new().unwrap();
+    let flags = ["--compact-hash-check-enabled", "--compact-hash-check-time=100ms"];
+    let mut cluster = Cluster::of(2).as_processes().flags(flags).prepare();
+    restore(&cluster, &backup_of_history(&dir, &["good", "last"]).await, &[]);
+    corrupt(&cluster, 1, &backup_of_history(&dir, &["evil", "last"]).await);
+    start(&mut cluster).await;
+    let endpoint = cluster.endpoint(0);
+    endpoint.compact(3).await.unwrap();
+    let unknown_member = 0;
+    wait_for_alarm_of(&endpoint, unknown_member).await;
 }
 
 /// Regression test: the alarm named no member, because the two hashes that were left had no majority.
