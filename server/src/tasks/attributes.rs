@@ -83,7 +83,7 @@ fn warn_unpublished(
             %member,
             %error,
             suppressed,
-            "cannot publish this member's name and client URLs, retrying; check that the cluster has quorum"
+            "cannot publish this member's name and client URLs, retrying; check that the cluster has quorum, or wait until this member has caught up"
         );
     }
 }
