@@ -26,12 +26,7 @@ async fn etcd_15247_a_leader_that_stood_still_past_all_leases_revokes_none_of_th
     let mut cluster = Cluster::of(3).as_processes().start().await;
     let stalled = cluster.leader().await;
     let other = cluster.endpoint((stalled + 1) % 3);
-    for id in 1..=20 {
-        other.grant(id, TTL).await.unwrap();
-        other.put_leased(format!("key/{id}"), "value", id).await.unwrap();
-    }
-    cluster.process(stalled).pause();
-    // Clients of the other members keep their leases alive meanwhile.
+    // Clients of the other members keep their leases alive throughout: on a slow machine, granting them all outlasts the TTL.
     let kept = tokio::spawn({
         let other = other.clone();
         async move {
@@ -43,6 +38,11 @@ async fn etcd_15247_a_leader_that_stood_still_past_all_leases_revokes_none_of_th
             }
         }
     });
+    for id in 1..=20 {
+        other.grant(id, TTL).await.unwrap();
+        other.put_leased(format!("key/{id}"), "value", id).await.unwrap();
+    }
+    cluster.process(stalled).pause();
     sleep(Duration::from_secs(TTL.unsigned_abs() + 2)).await;
     assert_eq!(other.get("key/1").await.unwrap().as_deref(), Some("value"));
     cluster.process(stalled).resume();
