@@ -2,13 +2,11 @@
 
 use std::time::Duration;
 
-use kvorum_proto::api::etcdserverpb::kv_client::KvClient;
 use kvorum_random::Random;
-use kvorum_testkit::{Cluster, Endpoint, WAIT_MAX};
+use kvorum_testkit::{Cluster, Endpoint};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
-use tonic::transport::Channel;
 
 use crate::first_light::api::*;
 use crate::tls::member::logged;
@@ -19,17 +17,6 @@ fn address(url: &str) -> &str {
 
 async fn connect(url: &str) -> TcpStream {
     TcpStream::connect(address(url)).await.unwrap()
-}
-
-/// A connection whose calls have no deadline. The last call of a flood waits for all the others, so its time is the machine's speed.
-fn client_without_deadline(url: &str) -> KvClient<Channel> {
-    KvClient::new(Channel::from_shared(url.to_owned()).unwrap().connect_lazy())
-}
-
-/// The next answer of a flood; panics if the answers have stopped coming.
-async fn next_answer<T: 'static>(calls: &mut JoinSet<T>) -> Option<T> {
-    let next = tokio::time::timeout(WAIT_MAX, calls.join_next()).await;
-    next.expect("another call is answered").map(Result::unwrap)
 }
 
 /// Waits until the member has closed the connection; panics if it does not.
@@ -120,18 +107,18 @@ async fn sixteen_thousand_requests_at_once_are_answered_each_and_heartbeats_go_o
     let term = cluster.endpoint(0).status().await.unwrap().raft_term;
     let mut calls = JoinSet::new();
     for connection in 0..CONNECTIONS {
-        let client = client_without_deadline(cluster.endpoint(connection % 3).url());
+        let endpoint = Endpoint::new(cluster.endpoint(connection % 3).url());
         for number in 0..REQUESTS {
-            let mut client = client.clone();
+            let endpoint = endpoint.clone();
             calls.spawn(async move {
                 let key = format!("{connection:02}/{number:04}");
-                client.put(put(&key, "x")).await.map(|_| key)
+                endpoint.put(&key, "x").await.map(|_| key)
             });
         }
     }
     let (mut acknowledged, mut refused) = (Vec::new(), 0);
-    while let Some(answer) = next_answer(&mut calls).await {
-        match answer {
+    while let Some(answer) = calls.join_next().await {
+        match answer.unwrap() {
             Ok(key) => acknowledged.push(key),
             Err(status) if status.message() == "etcdserver: too many requests" => {
                 assert_eq!(status.code(), Code::Unknown);
@@ -154,14 +141,13 @@ async fn sixteen_thousand_requests_at_once_are_answered_each_and_heartbeats_go_o
 #[tokio::test(flavor = "multi_thread")]
 async fn a_burst_of_requests_on_one_connection_is_answered() {
     let (_cluster, endpoint) = member().await;
-    let client = client_without_deadline(endpoint.url());
     let mut calls = JoinSet::new();
     for number in 0..10_000 {
-        let mut client = client.clone();
-        calls.spawn(async move { client.range(range(&format!("{number}"), "")).await });
+        let endpoint = endpoint.clone();
+        calls.spawn(async move { endpoint.get(format!("{number}")).await });
     }
-    while let Some(answer) = next_answer(&mut calls).await {
-        assert_eq!(answer.unwrap().into_inner().kvs, []);
+    while let Some(answer) = calls.join_next().await {
+        assert_eq!(answer.unwrap().unwrap(), None);
     }
 }
 

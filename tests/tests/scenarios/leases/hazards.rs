@@ -26,7 +26,7 @@ async fn etcd_15247_a_leader_that_stood_still_past_all_leases_revokes_none_of_th
     let mut cluster = Cluster::of(3).as_processes().start().await;
     let stalled = cluster.leader().await;
     let other = cluster.endpoint((stalled + 1) % 3);
-    // Clients of the other members keep their leases alive throughout: on a slow machine, granting them all outlasts the TTL.
+    // Clients of the other members keep their leases alive throughout: on a slow machine, granting them all may outlast the TTL.
     let kept = tokio::spawn({
         let other = other.clone();
         async move {
