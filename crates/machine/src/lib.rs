@@ -73,8 +73,8 @@ pub use checkpoint::{
     Backup, BackupBase, BackupChain, BackupCheck, BackupDigest, BackupError, BackupFile,
     BackupLabel, BackupSummary, BaseError, Bootstrap, Checkpoint, CheckpointError, CheckpointInfo,
     CheckpointReader, CheckpointReceiver, CheckpointStep, CheckpointWriter, Checkpoints,
-    EtcdBackupWriter, HeaderError, IncrementError, InitialBlocks, InitialLease, InitialState,
-    NamedBase, PendingCheckpoint, Progress, RESTORED_AT, SnapshotBase, bootstrap,
+    EmptyState, EtcdBackupWriter, HeaderError, IncrementError, InitialBlocks, InitialLease,
+    InitialState, NamedBase, PendingCheckpoint, Progress, RESTORED_AT, SnapshotBase, bootstrap,
 };
 pub use command::{BATCH_FORMAT_VERSION, COMMAND_FORMAT_VERSION};
 pub use command_error::CommandError;

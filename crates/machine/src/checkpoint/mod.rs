@@ -64,6 +64,8 @@ pub(crate) use output::Output;
 pub use progress::Progress;
 pub use reader::CheckpointReader;
 pub use receiver::{Checkpoint, CheckpointReceiver, SnapshotBase};
-pub use restore::{Bootstrap, InitialBlocks, InitialLease, InitialState, RESTORED_AT, bootstrap};
+pub use restore::{
+    Bootstrap, EmptyState, InitialBlocks, InitialLease, InitialState, RESTORED_AT, bootstrap,
+};
 pub(crate) use scanner::read_state;
 pub use writer::{CheckpointStep, CheckpointWriter, PendingCheckpoint};

@@ -100,6 +100,31 @@ pub trait InitialState {
     fn blocks(&self) -> Result<InitialBlocks<'_>, CheckpointError>;
 }
 
+/// The state of a cluster that has never had a write.
+pub struct EmptyState;
+
+impl InitialState for EmptyState {
+    fn path(&self) -> &Path {
+        Path::new("an empty state")
+    }
+
+    fn revision(&self) -> i64 {
+        1
+    }
+
+    fn compact_revision(&self) -> i64 {
+        -1
+    }
+
+    fn leases(&self) -> Vec<InitialLease> {
+        Vec::new()
+    }
+
+    fn blocks(&self) -> Result<InitialBlocks<'_>, CheckpointError> {
+        Ok(Box::new(iter::empty()))
+    }
+}
+
 /// The history of an [`InitialState`].
 pub type InitialBlocks<'a> = Box<dyn Iterator<Item = Result<Bytes, CheckpointError>> + 'a>;
 

@@ -8,9 +8,7 @@ use kvorum_backup::{AutomaticRestore, BUMP_REVISION, Error, Executor, Fetched, L
 use kvorum_consensus::{Bootstrap, BootstrapError, Identity, WallClock, bootstrap_member};
 use kvorum_disk::{Disk, RealDisk};
 use kvorum_etcd_data::{DataError, EtcdData};
-use kvorum_machine::{
-    BackupChain, BackupCheck, CheckpointError, InitialBlocks, InitialLease, InitialState,
-};
+use kvorum_machine::{BackupChain, BackupCheck, EmptyState, InitialState};
 use tokio::task::spawn_blocking;
 use tracing::{info, warn};
 
@@ -200,29 +198,5 @@ fn read_file(path: &Path) -> Result<Box<dyn InitialState>, AutoRestoreError> {
     match data.digest() {
         Some(_) => Ok(Box::new(etcd_data::Source(data))),
         None => Err(AutoRestoreError::NoDigest(path.to_owned())),
-    }
-}
-
-struct EmptyState;
-
-impl InitialState for EmptyState {
-    fn path(&self) -> &Path {
-        Path::new("an empty state")
-    }
-
-    fn revision(&self) -> i64 {
-        1
-    }
-
-    fn compact_revision(&self) -> i64 {
-        -1
-    }
-
-    fn leases(&self) -> Vec<InitialLease> {
-        Vec::new()
-    }
-
-    fn blocks(&self) -> Result<InitialBlocks<'_>, CheckpointError> {
-        Ok(Box::new(std::iter::empty()))
     }
 }
