@@ -8,7 +8,7 @@ use kvorum_types::Position;
 
 use crate::identity::{self, Identity};
 use crate::log_scan::{self, Location, log_scan};
-use crate::recovery::TornTail;
+use crate::recovery::{TornTail, check_end};
 use crate::{OpenError, Vote};
 
 pub use crate::log_state::LogState;
@@ -59,11 +59,29 @@ pub fn verify(disk: &dyn Disk, dir: &Path) -> Result<Summary, OpenError> {
     dump(disk, dir, &mut |_| {})
 }
 
+/// Checks a log as [`open_synced`](crate::open_synced) would, which also refuses a log that ends before `synced_index`.
+pub fn verify_synced(
+    disk: &dyn Disk,
+    dir: &Path,
+    synced_index: Option<u64>,
+) -> Result<Summary, OpenError> {
+    scan(disk, dir, synced_index, &mut |_| {})
+}
+
 /// Passes every record of a log to `show`, in order, and checks the log on the way. Records before any damage are shown
 /// first.
 pub fn dump(
     disk: &dyn Disk,
     dir: &Path,
+    show: &mut dyn FnMut(Shown<'_>),
+) -> Result<Summary, OpenError> {
+    scan(disk, dir, None, show)
+}
+
+fn scan(
+    disk: &dyn Disk,
+    dir: &Path,
+    synced_index: Option<u64>,
     show: &mut dyn FnMut(Shown<'_>),
 ) -> Result<Summary, OpenError> {
     let Some(identity) = identity::identity(disk, dir)? else {
@@ -82,6 +100,7 @@ pub fn dump(
         show(Shown { segment, offset, bytes, batch, record: *record });
     };
     let log_scan = log_scan(disk, dir, identity, OpenMode::Read, &mut visit)?;
+    check_end(dir, &log_scan, synced_index)?;
     let torn = (log_scan.dirt_end > log_scan.end).then_some(TornTail {
         segment: log_scan.newest.segment,
         offset: log_scan.end,

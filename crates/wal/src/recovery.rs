@@ -125,7 +125,11 @@ fn check_owner(
     })
 }
 
-fn check_end(dir: &Path, log_scan: &LogScan, synced_index: Option<u64>) -> Result<(), OpenError> {
+pub(crate) fn check_end(
+    dir: &Path,
+    log_scan: &LogScan,
+    synced_index: Option<u64>,
+) -> Result<(), OpenError> {
     let next_index = log_scan.replay.log_state.next_index();
     let Some(synced) = synced_index.filter(|synced| *synced >= next_index) else { return Ok(()) };
     let segment = log_scan.newest.segment;
