@@ -57,7 +57,7 @@ book: ## Builds docs/ into target/book, and checks its links (needs micromamba).
 
 reference: ## Generates the pages on flags, commands, metrics and log lines from the code.
 	$(TEST_PROGRAMS)
-	UPDATE_GENERATED=1 $(CARGO) test --workspace --test scenarios --test tidy -- operators::reference the_tree_is_tidy
+	UPDATE_GENERATED=1 $(CARGO) test --workspace --lib --test scenarios --test tidy -- operators::reference the_tree_is_tidy has_the_pinned_action
 
 fmt: ## Formats the tree.
 	$(CARGO) fmt --all

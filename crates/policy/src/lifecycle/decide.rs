@@ -1,0 +1,69 @@
+//! The one decision of the life cycle.
+
+use super::action::{Action, Exit};
+use super::event::{Event, Flags, ForceFlag, Opened};
+use super::state::State;
+
+/// The next step of a member in `state`. An event that cannot occur in that state changes nothing.
+pub fn decide(state: &State, flags: &Flags, event: Event<'_>) -> Action {
+    let is_first_start = matches!(state, State::Bootstrapping | State::Joining);
+    let is_restart = matches!(state, State::Member | State::Forced | State::Outdated { .. });
+    let needs_id = state.is_without_data() || state.problem().is_some();
+    match event {
+        Event::Start => at_start(state, flags),
+        Event::MemberLists(lists) if state.is_without_data() => lists.decide(state),
+        Event::Search(search) if needs_id => search.decide(state, flags),
+        Event::Opened(_) if is_first_start => Action::AskAboutFirstStart,
+        Event::Opened(opened) if is_restart => at_restart(opened),
+        Event::FirstStart(answers) if is_first_start => answers.decide(state, flags),
+        Event::OldAddress(address) if is_restart => address.decide(flags),
+        Event::Restart(answers) if is_restart => answers.decide(state, flags),
+        // Without the flag, the entries are from an earlier start, and the operator may have added members since.
+        Event::ForceApplied { is_alone } if is_restart => {
+            match is_alone || flags.force == ForceFlag::Absent {
+                true => Action::Vote,
+                false => Action::Exit(Exit::NotAlone),
+            }
+        }
+        Event::Refusals(refusals) if is_first_start || is_restart => refusals.decide(flags),
+        _ => Action::Continue,
+    }
+}
+
+/// The first step of a process, from its directory and its flags alone.
+fn at_start(state: &State, flags: &Flags) -> Action {
+    use State::*;
+
+    let may_rejoin = flags.can_rejoin() && !flags.forces();
+    match state {
+        SettingAside => Action::FinishSettingAside,
+
+        // Only the autopilot repeats a restore. Any other start uses the restored data if it is complete.
+        Restoring { is_complete: true } if flags.forces() => Action::Force,
+        Restoring { is_complete: true } if !flags.has_autopilot => Action::Open,
+        Restoring { .. } => Action::DiscardRestore,
+
+        // Without data there is nothing to force, as in etcd.
+        Empty | Bootstrapping | Joining | Refused { .. } if flags.has_autopilot => Action::AskForId,
+        Empty | Bootstrapping if flags.is_new_cluster => Action::Bootstrap,
+        // A member that a cluster has given an id never bootstraps another one, whatever its flags say.
+        Joining | Refused { .. } if flags.is_new_cluster => Action::Open,
+        Empty | Bootstrapping | Joining | Refused { .. } => Action::AskForMemberList,
+
+        Member | Forced | Outdated { .. } if flags.forces() => Action::Force,
+        Outdated { .. } | Removed { .. } | Damaged { .. } if may_rejoin => Action::AskForId,
+        Member | Forced | Outdated { .. } => Action::Open,
+        Removed { by_force } => Action::Exit(Exit::Removed { by_force: *by_force }),
+        Damaged { .. } => Action::Exit(Exit::Damaged),
+    }
+}
+
+/// The first step of a member that has opened a log with data.
+fn at_restart(opened: Opened) -> Action {
+    match opened {
+        Opened { has_pending_force: true, .. } => Action::ApplyForce,
+        Opened { has_peers: false, .. } => Action::Vote,
+        Opened { has_new_urls: true, .. } => Action::AskAtOldAddress,
+        Opened { .. } => Action::AskAboutDisk,
+    }
+}

@@ -1,0 +1,75 @@
+//! The life cycle of a member: may this process, with this directory, take part in this cluster, and under which id?
+//!
+//! Raft assumes that a member never forgets a vote or an entry, and that only one process runs under each id. Wiped disks,
+//! reverted snapshots and cloned machines break both assumptions, and a member cannot see that in its own files. So a member
+//! asks its peers before it votes, and its directory records what it has learned.
+//!
+//! [`State`] is what the directory says. [`decide`] takes that state, the [`Flags`] and an [`Event`], which holds the peers'
+//! answers and the time, and returns the next [`Action`]. `consensus/src/member/lifecycle` reads the files, asks the peers, and
+//! carries the actions out.
+//!
+//! ```text
+//!                      +--> bootstrapping --+
+//!                      |                    +---- the cluster rejects its id ----> refused ---+
+//!     +----> empty ----+--> joining --------+                                                 |
+//!     |                |                    | a majority has                                  |
+//!     |                +--> restoring       | recorded its start                              |
+//!     |                         |           v                                                 |
+//!     |                         +------> member <---- no voter is ahead of it --------+       |
+//!     |                                  ^  |  |                                      |       |
+//!     |                                  |  |  +----- its disk is an older copy -> outdated --+
+//!     |                  a start without |  |  +----- the cluster removes it ----> removed ---+
+//!     |                         the flag |  |  +----- its data is corrupt -------> damaged ---+
+//!     |                                  |  |                                                 |
+//!     |                                  |  v --force-new-cluster                             |
+//!     |                                 forced                                                |
+//!     |                                                                                       |
+//!     +---------- setting-aside <---------- with autopilot: a leader has listed a new id -----+
+//! ```
+//!
+//! A member without data decides anew at each start whether it bootstraps, joins or restores. A `forced` member can take every
+//! arrow that leaves `member`, and an `outdated` member can be forced or removed too.
+//!
+//! # Example
+//!
+//! The volume of `m3` is reverted to last night's snapshot. Its directory says `member`, so the start opens the log, and asks
+//! `m1` and `m2` what they have seen of `m3`. `m1` has seen entry 900, and the disk ends at entry 500. `m3` becomes `outdated`,
+//! and exits. With autopilot it starts again and asks for a new id. Once the leader has listed that id, `m3` sets its old data
+//! aside, and is `joining`.
+//!
+//! # Invariants
+//!
+//! - A member votes and acknowledges entries only after [`Action::Vote`] or [`Action::WriteFirstEntry`], in each run anew.
+//! - Data leaves a directory only after a leader has listed the member's new id, because until then it may be the last copy.
+//! - With autopilot, a member that has data, or has heard of a member with data, takes part in no bootstrap.
+//! - A quorum that works never yields to a forced member.
+//!
+//! `transitions.txt` beside this file lists the action of every state for every kind of event. A test keeps it current.
+
+mod action;
+mod decide;
+mod event;
+mod state;
+
+mod first_start;
+mod member_lists;
+mod refusals;
+mod restart;
+mod search;
+
+mod members_with_data;
+mod original;
+#[cfg(test)]
+mod tests;
+
+pub use self::action::{Action, Exit, Wait};
+pub use self::decide::decide;
+pub use self::event::{Event, Flags, ForceFlag, Opened};
+pub use self::first_start::{FirstStart, OtherCluster, RECORDING_VERSION};
+pub use self::member_lists::{MemberList, MemberLists};
+pub use self::members_with_data::MembersWithData;
+pub use self::original::{OldAddress, Original};
+pub use self::refusals::{Force, Refusals};
+pub use self::restart::{Restart, is_conclusive};
+pub use self::search::{Answer, Pods, RETRY_ELECTIONS, Search};
+pub use self::state::{DiskEnd, Promise, State};

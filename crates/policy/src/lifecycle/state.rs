@@ -1,0 +1,140 @@
+//! The states of a member's directory.
+
+use std::fmt;
+
+use kvorum_types::Position;
+
+/// What a member's directory says about the member. A member "has data" once it has voted or stored an entry.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub enum State {
+    /// The directory has no log.
+    Empty,
+    /// The member has no data yet, and is an initial member of a new cluster.
+    Bootstrapping,
+    /// The member has no data yet, and a running cluster has given it an id.
+    Joining,
+    /// An automatic restore has begun to write a backup into the directory.
+    Restoring {
+        /// True if the whole backup was written. The restore may not have recorded that in the backup location.
+        is_complete: bool,
+    },
+    /// The member has no data, and its cluster does not accept its id: the id was removed, or has had another disk.
+    Refused {
+        /// The cause, for the operator.
+        reason: String,
+    },
+    /// The member has data, and nothing is known against that data.
+    Member,
+    /// Like `Member`, and its last start had `--force-new-cluster`.
+    Forced,
+    /// The disk is an older copy, such as a reverted snapshot of the volume.
+    Outdated {
+        /// The vote or entry that a peer has seen of this member, and that the disk lacks.
+        lacks: Promise,
+    },
+    /// The member has data, and was removed from its cluster.
+    Removed {
+        /// True if a forced member removed it. The data may then be the last copy of acknowledged writes.
+        by_force: bool,
+    },
+    /// The member has data on which it cannot run.
+    Damaged {
+        /// The cause, for the operator.
+        reason: String,
+    },
+    /// The autopilot is moving the data out of the directory, because the member has a new id.
+    SettingAside,
+}
+
+impl State {
+    /// The name in the diagram, in `kvorum inspect`, in `/readyz` and in the doctor's findings.
+    pub fn name(&self) -> &'static str {
+        match self {
+            State::Empty => "empty",
+            State::Bootstrapping => "bootstrapping",
+            State::Joining => "joining",
+            State::Restoring { .. } => "restoring",
+            State::Refused { .. } => "refused",
+            State::Member => "member",
+            State::Forced => "forced",
+            State::Outdated { .. } => "outdated",
+            State::Removed { .. } => "removed",
+            State::Damaged { .. } => "damaged",
+            State::SettingAside => "setting-aside",
+        }
+    }
+
+    /// True if the directory has no vote, no entry and no state.
+    pub fn is_without_data(&self) -> bool {
+        matches!(self, State::Empty | State::Bootstrapping | State::Joining | State::Refused { .. })
+    }
+
+    /// The reason why the member cannot continue under its id. None if it can, or has no id.
+    pub fn problem(&self) -> Option<String> {
+        match self {
+            State::Refused { reason } | State::Damaged { reason } => Some(reason.clone()),
+            State::Outdated { lacks } => Some(format!("it is an older copy, and lacks {lacks}")),
+            State::Removed { by_force: true } => Some("a forced member has removed it".to_owned()),
+            State::Removed { by_force: false } => {
+                Some("it was removed from the cluster".to_owned())
+            }
+            _ => None,
+        }
+    }
+}
+
+/// A vote or an acknowledgement that a member has given, and that its peers count on.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Promise {
+    /// A vote.
+    Vote {
+        /// The term of the vote.
+        term: u64,
+    },
+    /// The acknowledgement of this entry.
+    Entry(Position),
+    /// The file that named the promise is damaged, so it may be any vote or entry after the end of the disk.
+    Unknown,
+}
+
+impl fmt::Display for Promise {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Promise::Vote { term } => write!(f, "a vote in term {term}"),
+            Promise::Entry(entry) => write!(f, "entry {entry}"),
+            Promise::Unknown => {
+                f.write_str("an unknown vote or entry: the file member/outdated is damaged")
+            }
+        }
+    }
+}
+
+/// The newest vote and the last entry on a member's disk.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub struct DiskEnd {
+    /// The term of the newest vote; 0 if there is none.
+    pub voted_term: u64,
+    /// The position of the last entry.
+    pub last: Option<Position>,
+}
+
+impl DiskEnd {
+    /// True unless this disk is known to have the promise.
+    pub fn lacks(&self, promise: Promise) -> bool {
+        match promise {
+            Promise::Vote { term } => self.voted_term < term,
+            Promise::Entry(entry) => self.last < Some(entry),
+            Promise::Unknown => true,
+        }
+    }
+
+    /// A promise that this disk lacks, beside what the disk has, for the operator.
+    pub(super) fn describe(&self, promise: Promise) -> String {
+        match (promise, self.last) {
+            (Promise::Vote { .. }, _) => format!("{promise}, the disk has {}", self.voted_term),
+            (Promise::Entry(_), Some(last)) => format!("{promise}, the disk ends at {last}"),
+            (Promise::Entry(_), None) => format!("{promise}, the disk ends at nothing"),
+            (Promise::Unknown, _) => promise.to_string(),
+        }
+    }
+}
