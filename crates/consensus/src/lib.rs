@@ -67,8 +67,8 @@
 //! full.
 //!
 //! Raft assumes that a member never forgets a vote or an entry. So a starting member asks its peers before it votes,
-//! and stops if they know that its disk was wiped or restored from an older copy. To **bootstrap** a cluster, the
-//! initial members write the same first entry, which lists them, and then elect a leader.
+//! and stops if they know that its disk was wiped or restored from an older copy ([`kvorum_policy::lifecycle`]). To
+//! **bootstrap** a cluster, the initial members write the same first entry, which lists them, and then elect a leader.
 //!
 //! # A snapshot
 //!
@@ -135,8 +135,8 @@
 //!
 //! | folder | holds | component |
 //! |---|---|---|
-//! | `member` | the interface, the data directory, the start, and the routing of peers' requests | [`Member`] |
-//! | `membership` | a membership change, the autopilot, the witness, and the admission of a starting member | `Changes`, `Pilot`, `WitnessTasks` |
+//! | `member` | the interface, the life cycle, the start, and the routing of peers' requests | [`Member`] |
+//! | `membership` | a membership change, the autopilot, and the witness | `Changes`, `Pilot`, `WitnessTasks` |
 //! | `leases` | keep-alives and expiry | `Leases` |
 //! | `writes` | a write: admission, batching and forwarding | `Writer` |
 //! | `reads` | a read: barriers, catching up after a start, and copies of damaged records | `ReadIndex` |
@@ -185,11 +185,13 @@ pub use self::environment::{
     TransferError, Transport, WallClock, WitnessSettings, Worker, Workers,
 };
 pub use self::leases::TimeToLive;
-pub use self::member::directory::{
-    Arrival, Bootstrap, BootstrapError, Discovery, Identity, IdentityError, JoinPeers, Lobby,
-    MisplacedLog, OldLayoutError, bootstrap_member, can_rejoin, clear_member_dir, has_member_data,
-    identify, identify_by_autopilot, is_cured_by_restart, last_wal_dir, prepare_rejoin,
-    remove_log_files, remove_member_files, salvage, write_old_layout,
+pub use self::member::lifecycle::{
+    Directory, Fact, ForgetError, Host, Identity, Inspection, Lobby, MisplacedLog, NotStarted,
+    StartSettings, clear_member_dir, has_member_data, is_cured_by_restart, last_wal_dir,
+    remove_log_files, remove_member_files, start_member,
+};
+pub use self::member::offline::{
+    Bootstrap, BootstrapError, OldLayoutError, bootstrap_member, salvage, write_old_layout,
 };
 pub use self::member::{
     DiskCheck, DiskWatch, Disks, Member, PROGRESS_CHECK_TIME_MAX, prefix_limit,

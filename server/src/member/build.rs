@@ -10,12 +10,11 @@ use kvorum_peer::{CoreMember, JoinCredentials, PeerTransport, clock};
 use kvorum_pool::BufferPool;
 use tracing::warn;
 
-use super::autopilot;
 use super::dirs::Dirs;
 use super::error::{StartError, unusable};
-use super::force;
 use super::open_member::Opened;
 use super::opening::Opening;
+use super::secret;
 use super::spec::MemberSpec;
 use crate::api::audit::{AuditFile, AuditLog};
 use crate::api::auth::{Authenticator, KeyError};
@@ -48,7 +47,7 @@ pub(crate) struct Built {
 
 /// Builds all components of a member.
 pub(crate) async fn build(
-    spec: &mut MemberSpec,
+    spec: &MemberSpec,
     disk: Arc<dyn Disk>,
     dirs: &Dirs,
     sockets: &Sockets,
@@ -57,8 +56,7 @@ pub(crate) async fn build(
     memory_limit: MemoryLimit,
 ) -> Result<Built, StartError> {
     // Whatever can fail because of a setting comes before the data is opened.
-    let force = force::check(&mut spec.config, &*disk, dirs).map_err(unusable(&dirs.data))?;
-    let credentials = autopilot::credentials(&spec.config)?;
+    let credentials = secret::credentials(&spec.config)?;
     let pool = BufferPool::new(spec.sizes.pool_bytes);
     let (memory, memory_monitor) = start_memory(spec, &disk, &pool, &memory_limit)?.unzip();
     let authenticator = Arc::new(load_authenticator(spec)?);
@@ -80,10 +78,6 @@ pub(crate) async fn build(
         left_bytes: space.left_bytes(),
     };
     let Opened { member, mut workers, transport, is_joining } = opening.open().await?;
-    // Recorded only after the open, so that a failed start does not consume the one-time `--force-new-cluster`.
-    if let Some(first_use) = force {
-        first_use.record(&*opening.disk).map_err(unusable(&dirs.data))?;
-    }
     let credentials = opening.credentials;
     let storage = watch_storage(spec, dirs, presence).map_err(unusable(&dirs.member))?;
 

@@ -2,8 +2,10 @@
 
 use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
+use kvorum_consensus::Directory;
 use kvorum_disk::{Disk, DiskLock, LockError};
 use tokio::time::{Instant, sleep};
 
@@ -35,6 +37,11 @@ impl Dirs {
         let member = data_dir.join("member");
         let wal = wal_dir.map_or_else(|| member.join("wal"), Path::to_owned);
         Dirs { data: data_dir.to_owned(), member, wal }
+    }
+
+    /// These directories on a disk, for the member's life cycle.
+    pub(crate) fn on(&self, disk: Arc<dyn Disk>) -> Directory {
+        Directory { disk, member_dir: self.member.clone(), wal_dir: self.wal.clone() }
     }
 
     /// Locks the data directory, and the log directory if it exists and lies elsewhere.

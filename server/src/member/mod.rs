@@ -5,7 +5,7 @@
 //! | lock the directories, and open the ports | [`dirs`], [`open_ports`] |
 //! | convert the data of an etcd | [`etcd_data`] |
 //! | create it from a backup | [`restore`], [`backups`] |
-//! | bootstrap a cluster, or join one | [`srv_discovery`], [`identity`], [`join`], [`autopilot`] |
+//! | bootstrap a cluster, or join one | [`srv_discovery`], [`join`], [`secret`] |
 //! | open the data, and start the threads | [`open_member`], [`build`], [`workers`] |
 //! | tell it where it runs | [`deployment`], [`kubernetes`] |
 //!
@@ -13,7 +13,6 @@
 //!
 //! It may use `api`, `net`, `telemetry`, `tasks`, `limits`, `storage` and `config`.
 
-mod autopilot;
 #[cfg_attr(not(feature = "backup"), path = "backups/disabled.rs")]
 mod backups;
 mod build;
@@ -21,8 +20,6 @@ mod deployment;
 pub(crate) mod dirs;
 pub(crate) mod error;
 pub(crate) mod etcd_data;
-mod force;
-mod identity;
 pub(crate) mod join;
 mod kubernetes;
 #[cfg(feature = "cli")]
@@ -34,6 +31,7 @@ mod opening;
 pub(crate) mod pause;
 pub(crate) mod restore;
 mod root_user;
+mod secret;
 pub(crate) mod spec;
 #[cfg(feature = "srv")]
 mod srv_discovery;

@@ -1,19 +1,24 @@
-//! Finds a member's identity, and opens its data under it.
+//! Opens the consensus member: gives its life cycle the flags, the sockets and the backups of this server.
 
+use std::io;
 use std::sync::Arc;
 
+use futures_util::future::join_all;
 use kvorum_consensus::{
-    Autopilot, Identity, Limits, MemberSetup, Settings, WitnessSettings, Workers, can_rejoin,
+    Autopilot, Decision, Host, Identity, Limits, Lobby, MemberSetup, NotStarted, Observation,
+    Orchestrator, Settings, StartSettings, TokioRuntime, WitnessSettings, Workers, start_member,
 };
-use kvorum_peer::socket::BoundListener;
-use kvorum_peer::{self as peer, CoreMember, PeerTls, PeerTransport};
+use kvorum_peer::socket::{BoundListener, Listener};
+use kvorum_peer::{self as peer, CoreMember, DiscoveryClient, LobbyPort, PeerTls, PeerTransport};
+use kvorum_proto::peer::{DiscoverReply, DiscoveredMember, JoinReply, Newcomer};
+use kvorum_types::MemberId;
 
-use super::autopilot::Pilot;
 use super::deployment::StatefulSet;
 use super::error::StartError;
-use super::identity;
+use super::join::{self, JoinError};
 use super::opening::Opening;
 use super::spec::MemberSpec;
+use crate::config::{InitialCluster, MemberConfig};
 
 /// A consensus member whose workers do not run yet.
 pub(super) struct Opened {
@@ -24,71 +29,174 @@ pub(super) struct Opened {
     pub(super) is_joining: bool,
 }
 
+/// This server, as the host of a starting member.
+struct Server<'a> {
+    opening: &'a Opening<'a>,
+    /// The settings, with the peer URLs that were bound.
+    config: MemberConfig,
+    autopilot: Option<Autopilot>,
+    tls: PeerTls,
+    statefulset: Option<StatefulSet>,
+}
+
 impl Opening<'_> {
-    /// Opens the member. With autopilot, data that turns out to be unusable is replaced once.
+    /// Takes the member through its life cycle until its data is open.
     pub(super) async fn open(&self) -> Result<Opened, StartError> {
-        let config = &self.spec.config;
-        let autopilot = config.autopilot(&self.sockets.urls.peers);
-        let may_rejoin = |error| {
-            !config.bootstrap.force_new_cluster
-                && autopilot.as_ref().is_some_and(|it| can_rejoin(it, error))
+        let Opening { spec, sockets, dirs, .. } = *self;
+        let server = Server {
+            opening: self,
+            config: with_bound_peers(&spec.config, &sockets.urls.peers),
+            autopilot: spec.config.autopilot(&sockets.urls.peers),
+            tls: self.peer_tls(),
+            statefulset: StatefulSet::of(&spec.config)?,
         };
-        let opened = self.open_after(autopilot.as_ref(), None).await;
-        match &opened {
-            Err(StartError::Member(error)) if may_rejoin(error) => {
-                self.open_after(autopilot.as_ref(), Some(error)).await
+        let MemberConfig { name, bootstrap, raft, .. } = &server.config;
+        let settings = StartSettings {
+            configured: bootstrap.identity(name),
+            force_new_cluster: bootstrap.force_new_cluster,
+            autopilot: server.autopilot.clone(),
+            election_timeout: raft.election_timeout,
+        };
+        let directory = dirs.on(self.disk.clone());
+        let started = start_member::<TokioRuntime, _>(&server, &directory, &settings).await;
+        started.map_err(|error| match error {
+            NotStarted::Member(error) => error.into(),
+            NotStarted::Host(error) => error,
+            NotStarted::NoMemberList(failures) if failures.is_empty() => {
+                let reasons = format!(
+                    "{} has no data, and --initial-cluster names no other member to take it from: mount or restore the data",
+                    dirs.data.display()
+                );
+                JoinError::NoAnswer { reasons }.into()
             }
-            _ => opened,
-        }
+            NotStarted::NoMemberList(failures) => {
+                JoinError::NoAnswer { reasons: failures.join("; ") }.into()
+            }
+            NotStarted::AlreadyStarted(id) => JoinError::Started { id }.into(),
+        })
     }
 
-    async fn open_after(
+    fn peer_tls(&self) -> PeerTls {
+        PeerTls::new(self.tls.peers.clone(), self.spec.config.security.skip_peer_addresses)
+            .with_required(self.sockets.peers.iter().all(BoundListener::requires_tls))
+    }
+}
+
+impl Host for Server<'_> {
+    type Opened = Opened;
+    type Error = StartError;
+
+    async fn open(
         &self,
-        autopilot: Option<&Autopilot>,
-        failure: Option<&kvorum_consensus::StartError>,
-    ) -> Result<Opened, StartError> {
-        let Opening { spec, dirs, metrics, pool, .. } = *self;
-        let tls = PeerTls::new(self.tls.peers.clone(), spec.config.security.skip_peer_addresses)
-            .with_required(self.sockets.peers.iter().all(BoundListener::requires_tls));
-        let identity = match autopilot.zip(self.credentials.as_deref()) {
-            // A forced member keeps its stored identity, and asks no peer.
-            Some((autopilot, credentials)) if !spec.config.bootstrap.force_new_cluster => {
-                let statefulset = StatefulSet::of(&spec.config)?;
-                let pilot = Pilot { opening: self, credentials, tls: &tls, statefulset };
-                pilot.identify(autopilot, failure).await?
-            }
-            _ => identity::find(self, &tls).await?,
-        };
-        let traffic = metrics.traffic.clone();
+        identity: Identity,
+        force_new_cluster: bool,
+    ) -> Result<Opened, kvorum_consensus::StartError> {
+        let Opening { spec, disk, dirs, metrics, pool, credentials, .. } = self.opening;
         let is_joining = !identity.initialise;
-        let settings = self.settings(identity, autopilot.cloned());
-        let transport = PeerTransport::new(settings.cluster, settings.id, pool.clone(), traffic)
-            .with_tls(tls)
+        let settings = Settings { force_new_cluster, ..self.settings(identity) };
+        let traffic = metrics.traffic.clone();
+        let transport = PeerTransport::new(settings.cluster, settings.id, (*pool).clone(), traffic)
+            .with_tls(self.opening.peer_tls())
             .with_election_timeout(settings.election_timeout)
             .with_local_address(spec.config.network.peer_local_address)
-            .with_join_credentials(self.credentials.clone());
+            .with_join_credentials(credentials.clone());
         let transport = Arc::new(transport.with_cuts(spec.cuts.clone()));
-        let start = MemberSetup {
+        let setup = MemberSetup {
             settings,
-            disk: self.disk.clone(),
+            disk: disk.clone(),
             data_dir: dirs.member.clone(),
             wal_dir: dirs.wal.clone(),
             mvcc: spec.mvcc.clone(),
             wal: spec.wal.clone(),
             transport: transport.clone(),
-            pool: pool.clone(),
+            pool: (*pool).clone(),
             clock: Some(spec.clock.clone()),
         };
-        let (member, workers) = peer::start(start).await?;
+        let (member, workers) = peer::start(setup).await?;
         Ok(Opened { member, workers, transport, is_joining })
     }
 
-    fn settings(&self, identity: Identity, autopilot: Option<Autopilot>) -> Settings {
-        let MemberSpec { config, sizes, checkpoint_bytes, .. } = self.spec;
+    fn listed_urls(&self) -> Result<Vec<String>, StartError> {
+        self.config.check_bootstrap()?;
+        let listed = self.config.bootstrap.initial_cluster.members();
+        let others = listed.filter(|(name, _)| *name != self.config.name);
+        Ok(others.flat_map(|(_, urls)| urls).map(ToString::to_string).collect())
+    }
+
+    async fn ask_for_members(&self, url: &str) -> io::Result<DiscoverReply> {
+        self.client().discover(&url.parse().map_err(io::Error::other)?).await
+    }
+
+    fn find_self(&self, members: &[DiscoveredMember]) -> Result<DiscoveredMember, StartError> {
+        Ok(join::find_self(&self.config, members)?.clone())
+    }
+
+    async fn ask_to_join(&self, url: &str, request: Newcomer) -> io::Result<JoinReply> {
+        let url = url.parse().map_err(io::Error::other)?;
+        let credentials = self.opening.credentials.as_deref().expect("the autopilot has them");
+        let request = Newcomer { is_observer: self.config.role.is_observer, ..request };
+        self.client().ask_to_join(&url, credentials, &request).await
+    }
+
+    async fn serve_lobby(&self, lobby: Arc<Lobby>) -> StartError {
+        let port = LobbyPort {
+            lobby: &lobby,
+            credentials: self.opening.credentials.as_deref().expect("the autopilot has them"),
+            tls: &self.tls,
+            pool: self.opening.pool,
+            election_timeout: self.config.raft.election_timeout,
+        };
+        // The lobby accepts on copies of the sockets, which the member takes over afterwards.
+        let mut listeners = Vec::new();
+        for bound in &self.opening.sockets.peers {
+            match bound.try_clone().and_then(Listener::new) {
+                Ok(listener) => listeners.push(listener),
+                Err(source) => {
+                    return StartError::Listen { url: bound.url().unwrap_or_default(), source };
+                }
+            }
+        }
+        join_all(listeners.iter().map(|listener| port.run(listener))).await;
+        // A member without a peer port answers nobody.
+        std::future::pending().await
+    }
+
+    #[cfg(feature = "backup")]
+    async fn restore(&self, identity: &Identity, needs_backup: bool) -> Result<(), String> {
+        let restored = super::backups::restore::run(self.opening, identity, needs_backup).await;
+        restored.map_err(|error| error.to_string())
+    }
+
+    fn orchestrator(&self) -> Option<&dyn Orchestrator> {
+        self.statefulset.as_ref().map(|it| it as &dyn Orchestrator)
+    }
+
+    fn count(&self, decision: Decision) {
+        self.opening.metrics.observed.record(MemberId::default(), Observation::Decided(decision));
+    }
+
+    fn show_wait(&self, reason: Option<&str>) {
+        self.opening.spec.progress.set_wait(reason);
+    }
+}
+
+impl Server<'_> {
+    fn client(&self) -> DiscoveryClient<'_> {
+        DiscoveryClient {
+            local_address: self.config.network.peer_local_address,
+            pool: self.opening.pool,
+            tls: &self.tls,
+            election_timeout: self.config.raft.election_timeout,
+        }
+    }
+
+    fn settings(&self, identity: Identity) -> Settings {
+        let Opening { spec, sockets, left_bytes, .. } = *self.opening;
+        let MemberSpec { config, sizes, checkpoint_bytes, witness, .. } = spec;
         Settings {
-            peer_urls: config.advertised_peer_urls(&self.sockets.urls.peers),
+            peer_urls: config.advertised_peer_urls(&sockets.urls.peers),
             initialise: identity.initialise,
-            left_bytes: self.left_bytes,
+            left_bytes,
             heartbeat_interval: config.raft.heartbeat_interval,
             election_timeout: config.raft.election_timeout,
             checkpoint_bytes: *checkpoint_bytes,
@@ -96,14 +204,28 @@ impl Opening<'_> {
             catchup_bytes: sizes.catchup_bytes,
             limits: Limits { bytes: sizes.request_bytes, ..Limits::default() },
             lease_checkpoint_interval: config.raft.lease_checkpoint_interval,
-            force_new_cluster: config.bootstrap.force_new_cluster,
             append_compression_bytes: config.raft.peer_append_compression_bytes,
             pre_vote: config.raft.pre_vote,
             leader_priority: config.role.leader_priority,
             auto_promote: config.raft.membership.auto_promote,
-            autopilot,
-            witness: self.spec.witness.clone().map(WitnessSettings::new),
+            autopilot: self.autopilot.clone(),
+            witness: witness.clone().map(WitnessSettings::new),
             ..Settings::new(identity.member, identity.cluster, identity.initial_members)
         }
     }
+}
+
+/// Fills in defaults of an embedding program: the bound peer addresses, and a cluster of this member only.
+fn with_bound_peers(config: &MemberConfig, bound: &[String]) -> MemberConfig {
+    let mut config = config.clone();
+    if config.network.initial_advertise_peer_urls.is_empty() {
+        config.network.initial_advertise_peer_urls =
+            bound.iter().filter_map(|url| url.parse().ok()).collect();
+        config.network.initial_advertise_peer_urls.sort();
+    }
+    if config.bootstrap.initial_cluster.members().next().is_none() {
+        let urls = config.network.initial_advertise_peer_urls.clone();
+        config.bootstrap.initial_cluster = InitialCluster::of_one(&config.name, urls);
+    }
+    config
 }

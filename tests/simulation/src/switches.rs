@@ -20,6 +20,8 @@ pub struct Switches {
     pub migrates: bool,
     /// The members are the pods of a StatefulSet whose replicas change. Only `--scaling` sets it.
     pub scales: bool,
+    /// The autopilot restores a new cluster from a backup without keys. Only scripts set it.
+    pub restores: bool,
     /// The members have a location for a witness. Only `--witness` sets it.
     pub witness: Option<LocationKind>,
     /// An administrator sets and deletes quotas that the clients' writes exceed.

@@ -49,7 +49,7 @@ const PARSING_FILES: &[&str] = &[
     "crates/auth/src/encoded.rs",
     "crates/catalog/src/database.rs",
     "crates/catalog/src/rows.rs",
-    "crates/consensus/src/health/start_records.rs",
+    "crates/consensus/src/member/lifecycle/files/formats.rs",
     "crates/consensus/src/peers/messages/codec.rs",
     "crates/consensus/src/peers/messages/compression.rs",
     "crates/etcd-data/src/bolt.rs",

@@ -40,6 +40,16 @@ pub enum StartError {
     Removed,
 }
 
+impl StartError {
+    /// The error of a member whose data an earlier run with autopilot could not use.
+    pub(crate) fn damaged(reason: &str) -> StartError {
+        StartError::Engine(format!(
+            "an earlier run could not use this member's data: {reason}. Start the member with --autopilot and its peers, which \
+             replaces the data. To try the data again, run `kvorum forget damage DATA_DIR`"
+        ))
+    }
+}
+
 /// The error of a start that cannot read or write the log, or a file beside it.
 pub(crate) fn disk_error(error: io::Error) -> StartError {
     StartError::Fatal(FatalError::Log(Arc::new(error)))

@@ -8,7 +8,6 @@ mod raft_runtime;
 mod repeat_limit;
 mod runtime;
 mod settings;
-pub(crate) mod small_file;
 mod stop;
 mod transport;
 mod watchdog;
@@ -33,7 +32,6 @@ pub use self::settings::{
     Autopilot, DEFAULT_LEADER_PRIORITY, InitialMember, Limits, MemberSetup, Settings,
     WitnessSettings,
 };
-pub(crate) use self::small_file::SmallFile;
 pub(crate) use self::stop::Stop;
 pub use self::transport::{
     Channel, MESSAGE_BYTES_MAX, OtherCluster, OtherRun, PipeRx, PipeTx, Removed, Transport,

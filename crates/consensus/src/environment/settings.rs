@@ -10,7 +10,6 @@ use kvorum_pool::BufferPool;
 use kvorum_types::{ClusterId, MemberId};
 
 use super::clock::Clock;
-use super::small_file::SmallFile;
 
 /// The default time limit for one step of a worker: far longer than a bounded piece of work takes on any working disk.
 const STEP_TIME_MAX: Duration = Duration::from_secs(60);
@@ -153,6 +152,11 @@ impl Autopilot {
     pub(crate) fn others(&self) -> impl Iterator<Item = &String> {
         self.listed.iter().filter(|(name, _)| **name != self.name).flat_map(|(_, urls)| urls)
     }
+
+    /// True if another member is listed, from which this one could get the data.
+    pub(crate) fn lists_peers(&self) -> bool {
+        self.others().next().is_some()
+    }
 }
 
 /// The settings of a member that uses a witness.
@@ -220,11 +224,4 @@ pub struct MemberSetup<T> {
     pub pool: BufferPool,
     /// The clock for all timeouts. None: the runtime's clock.
     pub clock: Option<Clock>,
-}
-
-impl<T> MemberSetup<T> {
-    /// The file of this name in the member's directory.
-    pub(crate) fn file(&self, name: &str) -> SmallFile {
-        SmallFile { disk: self.disk.clone(), path: self.data_dir.join(name) }
-    }
 }

@@ -4,34 +4,53 @@ use parking_lot::Mutex;
 
 /// The current reasons, each as a sentence with the next step.
 #[derive(Default)]
-pub(crate) struct Doubts {
-    /// The reason why this member does not vote yet (`moved`, `old_copy`).
-    at_start: Mutex<Option<String>>,
-    /// The reason why it stays although peers refuse it (`membership::removal`).
-    about_peers: Mutex<Option<String>>,
-    /// The reason why the witness gives it no vote (`membership::witness`).
-    about_witness: Mutex<Option<String>>,
+pub(crate) struct Doubts(Mutex<Reasons>);
+
+#[derive(Default)]
+struct Reasons {
+    /// The name of this member's state in its life cycle.
+    state: &'static str,
+    /// The reason why this member does not vote yet.
+    at_start: Option<String>,
+    /// True if that reason is that its disk may be a copy.
+    may_be_copy: bool,
+    /// The reason why it stays although peers refuse it.
+    about_peers: Option<String>,
+    /// The reason why the witness gives it no vote.
+    about_witness: Option<String>,
 }
 
 impl Doubts {
-    pub(crate) fn set_at_start(&self, reason: Option<String>) {
-        *self.at_start.lock() = reason;
+    pub(crate) fn set_state(&self, name: &'static str) {
+        self.0.lock().state = name;
+    }
+
+    pub(crate) fn set_at_start(&self, reason: Option<String>, may_be_copy: bool) {
+        let mut reasons = self.0.lock();
+        reasons.at_start = reason;
+        reasons.may_be_copy = may_be_copy;
+    }
+
+    pub(crate) fn clear_at_start(&self) {
+        self.set_at_start(None, false);
     }
 
     pub(crate) fn set_about_peers(&self, reason: Option<String>) {
-        *self.about_peers.lock() = reason;
+        self.0.lock().about_peers = reason;
     }
 
     pub(crate) fn set_about_witness(&self, reason: Option<String>) {
-        *self.about_witness.lock() = reason;
+        self.0.lock().about_witness = reason;
     }
 
-    pub(crate) fn has_any_at_start(&self) -> bool {
-        self.at_start.lock().is_some()
+    pub(crate) fn may_be_copy(&self) -> bool {
+        self.0.lock().may_be_copy
     }
 
-    pub(crate) fn first(&self) -> Option<String> {
-        let reasons = [&self.at_start, &self.about_peers, &self.about_witness];
-        reasons.into_iter().find_map(|reason| reason.lock().clone())
+    /// The state and the gravest reason, or else `default` as the reason.
+    pub(crate) fn describe(&self, default: Option<&str>) -> Option<String> {
+        let Reasons { state, at_start, about_peers, about_witness, .. } = &*self.0.lock();
+        let reason = [at_start, about_peers, about_witness].into_iter().find_map(Option::as_deref);
+        reason.or(default).map(|reason| format!("state {state}: {reason}"))
     }
 }

@@ -11,7 +11,7 @@ mod member_probe;
 mod one_way;
 mod peer_health;
 pub(crate) mod standings;
-pub(crate) mod start_records;
+mod start_records;
 mod unresponsive;
 mod witness_states;
 
@@ -30,7 +30,7 @@ use crate::storage::Budget;
 
 pub(crate) use self::candidacies::Candidacies;
 pub(crate) use self::deployments::Deployments;
-pub(crate) use self::start_records::StartRecords;
+pub(crate) use self::start_records::{StartRecords, Starts};
 
 /// The knowledge that probes gather about the other members, and the tasks that send and answer them.
 pub(crate) struct Health<E: Environment> {

@@ -413,10 +413,10 @@ impl<E: Environment> Member<E> {
         self.inner.peer_service().accept(channel, from, tx, rx).await;
     }
 
-    /// The reason why this member waits instead of taking part in its cluster, with the next step: it may be a copy, or
+    /// The state of this member, and the reason why it waits instead of taking part in its cluster: it may be a copy, or
     /// its peers have gone on without it. None if it has no such doubt.
     pub fn doubt(&self) -> Option<String> {
-        self.inner.health.doubts.first()
+        self.inner.health.doubts.describe(None)
     }
 
     /// Transfers the leadership to `to`, or to the voter whose log is most complete, and waits until another member

@@ -3,15 +3,18 @@
 pub(crate) mod background;
 mod components;
 mod deployment;
-pub(crate) mod directory;
 mod disk_watch;
 pub mod fuzz;
 mod handle;
+pub(crate) mod lifecycle;
 mod offers;
+pub(crate) mod offline;
 mod peer_appends;
 mod peer_service;
+mod replay;
 mod report;
 mod start;
+mod startup_workers;
 
 pub use self::disk_watch::{DiskCheck, DiskWatch, Disks};
 pub use self::handle::Member;

@@ -279,8 +279,7 @@ impl<E: Environment> Member<E> {
         let voters = voters.map(|ids| VoterSet { ids: ids.iter().map(|id| id.0).collect() });
         let others = health.others().into_iter();
         let split_from = others.filter(|id| raft.peers.refusals.has_split(*id));
-        let wait =
-            || self.doubt().unwrap_or_else(|| "its peers have yet to confirm its start".to_owned());
+        let wait = health.doubts.describe(Some("its peers have yet to confirm its start"));
         let new_leader_age_max =
             PROGRESS_CHECK_TIME_MAX + NEW_LEADER_ROUND_TRIPS * raft.longest_round_trip();
         RaftState {
@@ -296,7 +295,7 @@ impl<E: Environment> Member<E> {
             last_term: last.map_or(0, |last| last.term),
             last_index: last.map_or(0, |last| last.index),
             purged_index: status.purged_index.unwrap_or(0),
-            wait: (!raft.is_admitted()).then(wait),
+            wait: wait.filter(|_| !raft.is_admitted()),
             split_from: split_from.map(|id| id.0).collect(),
             is_disk_full: health.is_disk_full() || health.budget.has_refused(),
             cannot_store_snapshot: snapshots.incoming.try_lock().is_ok_and(|it| it.keeps_failing()),

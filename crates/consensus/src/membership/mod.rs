@@ -1,14 +1,11 @@
 //! Changes of the members, and of the Raft configuration that follows them.
 
-pub(crate) mod admission;
 pub(crate) mod autopilot;
 mod change;
 mod configure;
 mod discovery;
 mod following;
-pub(crate) mod forced_peers;
 pub(crate) mod reconfigure;
-pub(crate) mod removal;
 pub(crate) mod witness;
 
 use std::sync::Arc;

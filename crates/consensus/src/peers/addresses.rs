@@ -6,21 +6,21 @@ use kvorum_machine::MachineReader;
 use kvorum_types::MemberId;
 use parking_lot::RwLock;
 
+/// Peer URLs by member.
+pub(crate) type PeerList = BTreeMap<MemberId, Vec<String>>;
+
 /// The newest known peer URLs of all members. Those in the state machine come first, since a member may have moved; the
 /// others come from openraft's configuration or from the operator.
 pub(crate) struct Addresses {
     reader: Option<MachineReader>,
     /// URLs from openraft's configuration or the operator, for members that the state machine does not know.
-    fallback: RwLock<BTreeMap<MemberId, Vec<String>>>,
+    fallback: RwLock<PeerList>,
     /// The URLs that the operator lists now, by name. Only with autopilot.
     listed: BTreeMap<String, Vec<String>>,
 }
 
 impl Addresses {
-    pub(crate) fn new(
-        reader: Option<MachineReader>,
-        fallback: BTreeMap<MemberId, Vec<String>>,
-    ) -> Addresses {
+    pub(crate) fn new(reader: Option<MachineReader>, fallback: PeerList) -> Addresses {
         Addresses { reader, fallback: RwLock::new(fallback), listed: BTreeMap::new() }
     }
 

@@ -117,7 +117,7 @@ impl Greeter {
         }
         if is_listed && refusal == WireRefusal::RemovedByForce {
             let members = greeting.members.into_iter().map(|it| (MemberId(it.id), it.peer_urls));
-            *self.refusals.forced_peers.lock() = Some(members.collect());
+            *self.refusals.forced_peers.lock() = members.collect();
         }
         match refusal {
             WireRefusal::Unspecified if is_listed => self.refusals.clear(peer),

@@ -7,14 +7,13 @@ mod connections;
 mod dialer;
 mod greeting;
 mod history;
-pub(crate) mod list_file;
 pub(crate) mod messages;
 mod pipe;
 mod refusals;
 mod runs;
 mod versions;
 
-pub(crate) use self::addresses::Addresses;
+pub(crate) use self::addresses::{Addresses, PeerList};
 pub(crate) use self::append_progress::AppendProgress;
 pub(crate) use self::calls::CallError;
 pub(crate) use self::connections::{Peer, Peers, ROUNDS_MAX};

@@ -7,7 +7,7 @@ use kvorum_types::MemberId;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::list_file::PeerList;
+use super::addresses::PeerList;
 
 /// The reason why a connection to a peer's listed address has been refused.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -22,12 +22,6 @@ pub(crate) enum Refusal {
     OtherCluster,
 }
 
-impl Refusal {
-    fn is_split(self) -> bool {
-        matches!(self, Refusal::RemovedByForce | Refusal::Split)
-    }
-}
-
 /// The last refusal of each peer.
 #[derive(Default)]
 pub(crate) struct Refusals {
@@ -37,7 +31,13 @@ pub(crate) struct Refusals {
     /// A peer of the same history that has committed this member's removal.
     pub(crate) removed_by: Mutex<Option<MemberId>>,
     /// The members of a forced cluster, as its last refusal names them.
-    pub(crate) forced_peers: Mutex<Option<PeerList>>,
+    pub(crate) forced_peers: Mutex<PeerList>,
+    /// The peers that had another history, or were forced, when they last answered, in this run or an earlier one. A peer's disk
+    /// stays that way while the peer is stopped, so the doctor must not advise to start it.
+    pub(crate) split_peers: Mutex<BTreeSet<MemberId>>,
+    /// Wakes the task that saves `split_peers`.
+    pub(crate) split_changed: Notify,
+    /// Wakes the task that stops a removed member.
     pub(crate) wake: Notify,
 }
 
@@ -54,18 +54,25 @@ impl Refusals {
 
     pub(crate) fn note(&self, by: MemberId, refusal: Refusal, now: Duration) {
         let mut last = self.last.lock();
-        last.retain(|_, (it, at)| it.is_split() || now < *at + self.age_max);
+        last.retain(|_, (_, at)| now < *at + self.age_max);
         last.insert(by, (refusal, now));
+        let is_split = matches!(refusal, Refusal::RemovedByForce | Refusal::Split);
+        if is_split && self.split_peers.lock().insert(by) {
+            self.split_changed.notify_one();
+        }
     }
 
     /// Records that a peer has accepted this member.
     pub(super) fn clear(&self, by: MemberId) {
         self.last.lock().remove(&by);
+        if self.split_peers.lock().remove(&by) {
+            self.split_changed.notify_one();
+        }
     }
 
-    /// True if a peer had another history, or was forced, when it last answered. Its disk stays so while it is stopped.
+    /// True if a peer is among the [`Refusals::split_peers`].
     pub(crate) fn has_split(&self, peer: MemberId) -> bool {
-        self.last.lock().get(&peer).is_some_and(|(refusal, _)| refusal.is_split())
+        self.split_peers.lock().contains(&peer)
     }
 
     /// The peers that have lately refused this member for this reason.

@@ -9,11 +9,14 @@ use std::sync::Arc;
 
 use tokio::sync::RwLock;
 
-use crate::environment::{Environment, SmallFile};
+use crate::environment::Environment;
+use crate::peers::PeerList;
 use crate::raft::RaftMember;
 use crate::storage::{ApplierHandle, Budget, IncomingSlot, Schedule, Transfers};
 
 pub(crate) use self::retention::Retention;
+
+type SaveMembers = dyn Fn(&PeerList) -> std::io::Result<()> + Send + Sync;
 
 /// Transfers and installs snapshots, and purges the log.
 pub(crate) struct Snapshots<E: Environment> {
@@ -23,7 +26,8 @@ pub(crate) struct Snapshots<E: Environment> {
     pub(crate) schedule: Arc<Schedule>,
     pub(crate) retention: Retention,
     pub(crate) transfers: Transfers,
-    pub(crate) last_members: SmallFile,
+    /// Saves the members before the state is deleted, so that this member knows whom to ask after a restart. Blocks.
+    pub(crate) save_members: Arc<SaveMembers>,
     /// Read-locked by every append on its way into Raft, and write-locked while a snapshot is installed: see
     /// `install`.
     pub(crate) feed: Arc<RwLock<()>>,

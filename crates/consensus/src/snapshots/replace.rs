@@ -16,14 +16,10 @@ use kvorum_proto::peer;
 use kvorum_types::MemberId;
 
 use super::Snapshots;
-use crate::environment::{Channel, Direction, Environment, SmallFile};
-use crate::peers::{Rx, Tx, list_file};
+use crate::environment::{Channel, Direction, Environment};
+use crate::peers::{Rx, Tx};
 use crate::storage::snapshot_receive::{self, whole_bytes};
 use crate::storage::{Incoming, refuse, with_acks};
-
-/// The file with the members at the time when this one deleted its state. Without manifests, nothing else may name those
-/// that it has to ask for a snapshot after a restart.
-pub(crate) const LAST_MEMBERS: &str = "last-members";
 
 /// The time between two requests, in election timeouts. Before the first, a checkpoint may still free the space.
 const PAUSE_ELECTIONS: u32 = 2;
@@ -187,10 +183,10 @@ impl<E: Environment> Snapshots<E> {
     /// Deletes the manifests and the segments, for a snapshot at this index.
     async fn delete_state(&self, snapshot_index: u64) -> io::Result<()> {
         // Saved first: after a crash without manifests, this file names the peers to ask for a snapshot.
-        let SmallFile { disk, path } = self.last_members.clone();
+        let save_members = self.save_members.clone();
         let list =
             self.raft.reader.members().iter().map(|it| (it.id, it.peer_urls.clone())).collect();
-        self.transfers.run(move || list_file::write(&*disk, &path, &list)).await??;
+        self.transfers.run(move || save_members(&list)).await??;
         // Appends are locked out, so that the log cannot grow between setting the flag and the check.
         let alone = self.feed.write().await;
         self.budget.set_awaits_snapshot(true);

@@ -1,6 +1,7 @@
 //! Two or four members with a witness.
 
 use std::io::ErrorKind;
+use std::path::Path;
 use std::time::Duration;
 
 use kvorum_consensus::Settings;
@@ -93,6 +94,30 @@ fn a_member_that_was_away_waits_for_the_holder_whatever_happens_to_the_record() 
         cluster.restart(holder, newest).await;
         assert_eq!(cluster.node(away).get("key").await.as_deref(), Some("only copy"));
         wait_for_new_witness(&cluster, id.0).await;
+        cluster
+    });
+}
+
+#[test]
+fn a_member_whose_file_is_damaged_trusts_no_record_until_its_peer_has_answered() {
+    simulate_with(2, async |mut cluster, holder, away| {
+        let location = cluster.network.location();
+        let (id, free) = location.records()[0];
+        let stale = cluster.take(away).kill().await;
+        cluster.node(holder).put("key", "only copy").await.unwrap();
+        let newest = cluster.take(holder).kill().await;
+        cluster.restart(away, stale).await;
+        assert_waits(cluster.node(away), "holds the witness").await;
+        let stale = cluster.take(away).kill().await;
+        let file = Path::new(files::MEMBER).join("witness");
+        stale.set_contents(&file, b"\0\0\0\0").unwrap();
+        location.put_back(id, free.counter);
+        cluster.restart(away, stale.clone()).await;
+        assert_waits(cluster.node(away), "member/witness is damaged").await;
+        cluster.restart(holder, newest).await;
+        assert_eq!(cluster.node(away).get("key").await.as_deref(), Some("only copy"));
+        wait_for_new_witness(&cluster, id.0).await;
+        assert!(stale.contents(&file).unwrap().ends_with(b"\n"), "the file is written anew");
         cluster
     });
 }

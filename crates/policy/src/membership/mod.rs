@@ -4,13 +4,11 @@
 //! |---|---|---|
 //! | [`rules`] | the leader | whether a change that an operator requests puts the quorum at risk |
 //! | [`configuration`] | the leader | the next step that brings the Raft configuration in line with the members |
-//! | [`exclusion`] | a member that its peers refuse | whether it stops |
 //!
 //! The others are the autopilot:
 //!
 //! | module | runs on | decides |
 //! |---|---|---|
-//! | [`newcomer`] | a starting member | whether its data is usable, and whether it bootstraps a cluster |
 //! | [`joins`] | the leader | whether a newcomer is added, and which members it replaces |
 //! | [`maintenance`] | the leader | which learner is promoted, and which dead member is removed |
 //! | [`placement`] | the leader | which spare keeps the voters apart |
@@ -19,11 +17,9 @@
 //! | [`voter_count`] | every member | how many voters the cluster is to have |
 
 pub mod configuration;
-pub mod exclusion;
 pub mod joins;
 pub mod maintenance;
 mod member;
-pub mod newcomer;
 pub mod placement;
 pub mod rules;
 pub mod scale_down;

@@ -90,7 +90,9 @@ pub(in crate::member) async fn run(
         settings,
         needs_backup,
         wall_clock: spec.wall_clock.clone(),
-        show_wait: Box::new(move |text| progress.set_wait(Some(text))),
+        show_wait: Box::new(move |text| {
+            progress.set_wait(Some(&format!("state restoring: {text}")))
+        }),
         disk: disk.clone(),
         member_dir: dirs.member.clone(),
         wal_dir: dirs.wal.clone(),

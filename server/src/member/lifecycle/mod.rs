@@ -23,7 +23,6 @@ mod stop;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvorum_consensus::prepare_rejoin;
 use kvorum_metrics::Gauge;
 use kvorum_peer::CoreMember;
 use tokio::runtime::{self, Handle};
@@ -126,7 +125,7 @@ pub(crate) fn run(
     let ended = running.join_threads(&progress);
     drop(core);
     if let (Err(FatalError::Member(error)), Some(autopilot)) = (&ended, autopilot) {
-        prepare_rejoin(&*disk, &dirs.member, &autopilot, error);
+        dirs.on(disk).record_failure(&autopilot, error);
     }
     ended
 }

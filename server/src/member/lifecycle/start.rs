@@ -91,7 +91,7 @@ impl Running {
             progress.measure(&*disk, (&dirs.wal, &dirs.member.join("checkpoint")));
             #[cfg(feature = "srv")]
             crate::member::srv_discovery::discover(&mut spec, &*disk, &dirs).await?;
-            build(&mut spec, disk, &dirs, &sockets, &tls, metrics, memory_limit).await
+            build(&spec, disk, &dirs, &sockets, &tls, metrics, memory_limit).await
         };
         let opened = opening.await;
         progress.finish();

@@ -1,57 +1,20 @@
-//! Members with autopilot: their flags, their search for a cluster, and the operator's few actions.
+//! Members with autopilot: their flags, and the operator's few actions.
 //!
 //! The operator lists the initial members at their current addresses, and gives no command that the cluster needs. In the
 //! end every machine has to be a member, and the wanted number of them has to vote.
 
-use std::io;
-use std::path::Path;
-use std::sync::Arc;
-
-use kvorum_consensus::{
-    Arrival, Autopilot, Decision, Identity, JoinPeers, Lobby, Observation, StartError,
-    identify_by_autopilot,
-};
+use kvorum_consensus::{Autopilot, Decision, Observation};
 use kvorum_disk::FaultyDisk;
 use kvorum_machine as machine;
-use kvorum_proto::peer::{JoinReply, Newcomer};
 use kvorum_types::MemberId;
 
-use super::disk_layout::DATA_DIR;
 use super::node::Node;
 use super::{SimMember, World};
 use crate::machine_id::MachineId;
-use crate::runtime::SimRuntime;
 use crate::workload::connection::ClientWorld;
-
-/// A file of another program in the directory of the log. A member that gives up its data has to leave it.
-const FOREIGN_FILE: &str = "notes";
 
 /// The default of `--autopilot-min-voters`.
 pub(super) const VOTERS_MIN: usize = 3;
-
-/// The way from a newcomer to its peers.
-struct Peers<'a> {
-    world: &'a World,
-    me: MachineId,
-}
-
-impl JoinPeers for Peers<'_> {
-    async fn ask(&self, url: &str, newcomer: Newcomer) -> io::Result<JoinReply> {
-        let profile = self.world.profile();
-        let name = self.world.name_of(self.me);
-        let is_observer = profile.switches.is_observer(name, profile.member_count);
-        self.world.ask_to_join(self.me, url, Newcomer { is_observer, ..newcomer }).await
-    }
-
-    fn count(&self, decision: Decision) {
-        self.world.note_decision(self.me, decision);
-    }
-
-    /// A member that waits for its peers has looked at its log.
-    fn show_wait(&self, _: &str) {
-        self.world.note_rot_found(self.me);
-    }
-}
 
 impl World {
     /// The autopilot's flags for the next start on a machine. None in a world without autopilot.
@@ -74,46 +37,13 @@ impl World {
             voters: if has_short_list { 2 } else { switch.voters },
             voters_min: VOTERS_MIN,
             remove_after: switch.remove_after_elections * profile.election_timeout,
-            restores: false,
+            restores: profile.switches.restores,
             may_start_empty: !own.must_join,
         })
     }
 
-    /// The identity of a starting member with autopilot. Its lobby answers on its peer port meanwhile.
-    pub(super) async fn identify_by_autopilot(
-        &self,
-        id: MachineId,
-        autopilot: &Autopilot,
-        failure: Option<&StartError>,
-    ) -> Result<Identity, StartError> {
-        let disk = self.on_disk(id, FaultyDisk::clone).expect("a run ends with its machine");
-        let lobby = Arc::<Lobby>::default();
-        self.change_node(id, |node| {
-            node.held = node.newest_entry();
-            node.lobby = Some(lobby.clone());
-        });
-        let arrival = Arrival {
-            disk: &disk,
-            member_dir: Path::new(DATA_DIR),
-            wal_dir: self.configured_wal_dir(id),
-            autopilot,
-            election_timeout: self.profile().election_timeout_of(id),
-            failure,
-            lobby: &lobby,
-        };
-        let peers = Peers { world: self, me: id };
-        let foreign = self.wal_dir(id).join(FOREIGN_FILE);
-        let has_foreign = self.has_log(id) && disk.set_contents(&foreign, &[]).is_ok();
-        let identity = identify_by_autopilot::<SimRuntime>(&arrival, &peers).await;
-        if has_foreign && disk.contents(&foreign).is_err() {
-            self.note_wrong(format_args!("a member has taken a foreign file away: {id}"));
-        }
-        self.change_node(id, |node| node.lobby = None);
-        identity.inspect(|identity| self.adopt(id, identity.member))
-    }
-
     /// Notes the id under which a machine starts. With a new one it has given up its data.
-    fn adopt(&self, id: MachineId, member: MemberId) {
+    pub(super) fn adopt(&self, id: MachineId, member: MemberId) {
         let former = self.member_id(id);
         if former == Some(member) {
             return;
@@ -144,7 +74,7 @@ impl World {
         });
     }
 
-    fn note_decision(&self, id: MachineId, decision: Decision) {
+    pub(super) fn note_decision(&self, id: MachineId, decision: Decision) {
         let name = match decision {
             Decision::Bootstrap => "autopilot: Bootstrap",
             Decision::Join => "autopilot: Join",

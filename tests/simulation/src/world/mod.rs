@@ -28,6 +28,7 @@ mod flags;
 mod handshake;
 mod hashes;
 mod hold;
+mod host;
 mod keep_alives;
 mod losses;
 mod members;

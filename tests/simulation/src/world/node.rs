@@ -265,7 +265,7 @@ impl World {
     }
 
     /// Replaces the disk of a stopped member by an older copy.
-    pub(super) fn give_old_disk(&self, id: MachineId, copy: FaultyDisk) {
+    pub fn give_old_disk(&self, id: MachineId, copy: FaultyDisk) {
         let applied = self.state().logs.applied_index();
         if let Some(node) = self.state().nodes.get_mut(&id) {
             // The copy may have been taken while a fault filled the disk.

@@ -1,15 +1,15 @@
 //! One run of a member, as the executable makes it: its identity, its start, its tasks, and the error that ends it.
 
 use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use kvorum_consensus::{
-    Autopilot, Clock, FatalError, Identity, IdentityError, MemberSetup, MisplacedLog, ProposeError,
-    Settings, StartError, Workers, can_rejoin, is_cured_by_restart, prepare_rejoin,
+    Autopilot, Clock, FatalError, Identity, MemberSetup, MisplacedLog, NotStarted, ProposeError,
+    Settings, StartError, is_cured_by_restart,
 };
 use kvorum_judges::cluster::Observation;
 use kvorum_machine::CommandError;
@@ -22,9 +22,10 @@ use prost::Message;
 
 use super::disk_layout::DATA_DIR;
 use super::handshake::Endpoint;
+use super::host::NotListed;
 use super::node::Node;
 use super::workers::{run_hub, run_worker};
-use super::{CLUSTER, SimMember, World, excuse, start_member};
+use super::{CLUSTER, SimMember, World, excuse};
 use crate::machine_id::MachineId;
 use crate::profile::Profile;
 use crate::runtime::{SimRuntime, scheduler};
@@ -40,20 +41,12 @@ const STARTED_AGAIN: Duration = Duration::from_millis(50);
 /// The retry interval of a member that could not announce its client URLs.
 const TOLD_AGAIN: Duration = Duration::from_millis(100);
 
-/// The reason why a member did not start.
-enum NotStarted {
-    Start(StartError),
-    /// The member has no log, and the cluster knows that it had one.
-    Identity(String),
-}
-
 impl Node {
     fn settings(&self, identity: Identity, profile: &Profile) -> Settings {
         let mut settings =
             Settings::new(identity.member, identity.cluster, identity.initial_members);
         settings.initialise = identity.initialise;
         settings.peer_urls = self.advertised_urls();
-        settings.force_new_cluster = self.is_forced;
         settings.health_interval = profile.health_interval;
         settings.auto_promote = profile.auto_promote;
         settings.pre_vote = profile.pre_vote;
@@ -117,18 +110,7 @@ impl World {
             autopilot = autopilot.map(|it| self.with_chart_flags(it));
         }
         let autopilot = autopilot.as_ref();
-        let may_rejoin = |error: &StartError| {
-            !self.node_is(id, |node| node.is_forced)
-                && autopilot.is_some_and(|it| can_rejoin(it, error))
-        };
-        let opened = match self.open(id, autopilot, None).await {
-            Err(NotStarted::Start(error)) if may_rejoin(&error) => {
-                self.note_refusal(id, error.to_string(), self.explains_start(id, &error));
-                self.open(id, autopilot, Some(&error)).await
-            }
-            opened => opened,
-        };
-        let (member, workers) = match opened {
+        let (member, workers) = match self.open(id, autopilot).await {
             Ok(opened) => opened,
             Err(why) => return self.not_started(id, why),
         };
@@ -143,39 +125,10 @@ impl World {
             self.serve(id, &member);
         }
         let failure = member.fatal().await;
-        if let Some((autopilot, disk)) = autopilot.zip(self.on_disk(id, Clone::clone)) {
-            prepare_rejoin(&disk, Path::new(DATA_DIR), autopilot, &failure);
+        if let Some((autopilot, directory)) = autopilot.zip(self.directory(id)) {
+            directory.record_failure(autopilot, &failure);
         }
         self.failed(id, &failure);
-    }
-
-    async fn open(
-        &self,
-        id: MachineId,
-        autopilot: Option<&Autopilot>,
-        failure: Option<&StartError>,
-    ) -> Result<(SimMember, Workers), NotStarted> {
-        let identity = match autopilot.filter(|_| !self.node_is(id, |node| node.is_forced)) {
-            Some(autopilot) => self
-                .identify_by_autopilot(id, autopilot, failure)
-                .await
-                .map_err(NotStarted::Start)?,
-            None => self.identify(id).await.map_err(|error| match error {
-                IdentityError::Log(error) => NotStarted::Start(StartError::Log(error)),
-                IdentityError::List(_) => NotStarted::Start(StartError::Removed),
-                error => NotStarted::Identity(format!("{error:?}")),
-            })?,
-        };
-        if !identity.initial_members.is_empty() {
-            let given = identity.initial_members.iter().map(|member| member.id).collect();
-            self.change_node(id, |node| node.first_members = given);
-        }
-        let bootstraps = identity.initialise && !self.has_log(id);
-        let existing = self.state().logs.applied.filter(|_| bootstraps);
-        self.change_node(id, |node| node.bootstraps_beside = existing);
-        let start = |node: &Node| node.start_with(identity, autopilot.cloned(), self);
-        let start = self.state().nodes.get(&id).map(start).expect("a run ends with its machine");
-        start_member(start).await.map_err(NotStarted::Start)
     }
 
     /// Opens the ports of a member for its peers and its clients.
@@ -210,7 +163,7 @@ impl World {
         }
     }
 
-    fn explains_start(&self, id: MachineId, error: &StartError) -> bool {
+    pub(super) fn explains_start(&self, id: MachineId, error: &StartError) -> bool {
         match error {
             StartError::Log(error) if MisplacedLog::is_in(error) => {
                 self.node_is(id, |node| node.has_wrong_wal_dir)
@@ -223,15 +176,18 @@ impl World {
         }
     }
 
-    fn not_started(&self, id: MachineId, why: NotStarted) {
-        let is_removed = matches!(why, NotStarted::Start(StartError::Removed));
+    fn not_started(&self, id: MachineId, why: NotStarted<NotListed>) {
+        let why = match why {
+            NotStarted::Host(NotListed) => NotStarted::Member(StartError::Removed),
+            why => why,
+        };
+        let is_removed = matches!(why, NotStarted::Member(StartError::Removed));
         match why {
-            NotStarted::Start(error) => {
+            NotStarted::Member(error) => {
                 self.note_refusal(id, error.to_string(), self.explains_start(id, &error));
             }
-            NotStarted::Identity(why) => {
-                self.note_refusal(id, why, self.node_is(id, |node| node.is_wiped));
-            }
+            // The member has no log, and the cluster knows that it had one.
+            why => self.note_refusal(id, format!("{why:?}"), self.node_is(id, |it| it.is_wiped)),
         }
         self.end_run(
             id,
@@ -239,7 +195,7 @@ impl World {
         );
     }
 
-    fn note_refusal(&self, id: MachineId, why: String, is_excused: bool) {
+    pub(super) fn note_refusal(&self, id: MachineId, why: String, is_excused: bool) {
         self.note_end(id, is_excused, format_args!("does not start: {why}"));
         self.record_observation(id, Observation::StartFailed { why, is_excused });
     }

@@ -4,11 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::leader_publisher::LeaderPublisher;
-use crate::environment::{CHECKPOINT_WORKER, Environment, SmallFile, Stop, Watchdog};
+use crate::environment::{CHECKPOINT_WORKER, Environment, Stop, Watchdog};
 use crate::leases::LeaseRequests;
 use crate::member::components::Components;
-use crate::membership::forced_peers::ForcedPeers;
-use crate::membership::removal::Removal;
 use crate::raft::RaftMember;
 use crate::reads::Reads;
 use crate::reads::repair::Fetcher;
@@ -19,11 +17,7 @@ use crate::writes::Proposals;
 const SWEEP_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Starts every task on the runtime this is called on. They end when the member stops.
-pub(crate) fn spawn_all<E: Environment>(
-    components: &Arc<Components<E>>,
-    marker: SmallFile,
-    forced_peers: ForcedPeers,
-) {
+pub(crate) fn spawn_all<E: Environment>(components: &Arc<Components<E>>) {
     let Components { raft, health, reads, proposals, repairs, .. } = &**components;
     let Components { writer, read_index, leases, elections, changes, pilot, .. } = &**components;
     let transfers = &components.snapshots.transfers;
@@ -48,19 +42,9 @@ pub(crate) fn spawn_all<E: Environment>(
     raft.spawn(leases.clone().run_requests());
     raft.spawn(leases.clone().run_jobs());
     raft.spawn(changes.clone().run());
-    pilot.spawn(transfers.clone());
-    changes.witness.spawn(transfers.clone());
+    pilot.spawn();
+    changes.witness.spawn();
     raft.spawn(health.clone().run_probes());
-    let removal = Removal {
-        raft: raft.clone(),
-        health: health.clone(),
-        peers: raft.peers.clone(),
-        configure: changes.configure.clone(),
-        transfers: transfers.clone(),
-        marker,
-        forced_peers,
-    };
-    raft.spawn(removal.run());
     raft.spawn(elections.clone().run_failovers());
     raft.spawn(elections.clone().run_backoff());
     raft.spawn(elections.clone().run_handovers());
@@ -77,7 +61,6 @@ pub(crate) fn spawn_all<E: Environment>(
     raft.spawn(raft.clone().evict_on_growth());
     // Not `raft.spawn`, which would cancel this task at the very stop that it waits for.
     E::spawn(shut_down_after_fatal(components.clone()));
-    raft.spawn(health.clone().save_starts(transfers.clone()));
 }
 
 /// The queues in which clients' requests wait.

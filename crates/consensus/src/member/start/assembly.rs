@@ -8,17 +8,18 @@ use kvorum_wal::Log;
 use tokio::sync::watch;
 
 use crate::elections::Elections;
-use crate::environment::{Clock, Environment, MemberSetup, SmallFile, Stop, Watchdog};
+use crate::environment::{Clock, Environment, MemberSetup, Stop, Watchdog};
 use crate::health::{Deployments, Health, StartRecords};
 use crate::leases::{Clocks, LeaseDeadlines, LeaseRequests, Leases};
 use crate::member::components::{Components, Notifiers};
+use crate::member::lifecycle::Directory;
+use crate::member::lifecycle::files::formats::LAST_MEMBERS;
 use crate::membership::Changes;
 use crate::membership::autopilot::Pilot;
-use crate::membership::autopilot::known_urls::KnownUrls;
-use crate::membership::witness::{WitnessTasks, seen_file};
+use crate::membership::witness::WitnessTasks;
 use crate::raft::RaftMember;
 use crate::reads::{ReadIndex, Reads};
-use crate::snapshots::{Retention, Snapshots, replace};
+use crate::snapshots::{Retention, Snapshots};
 use crate::storage::{ApplierHandle, Backups, Budget, Repairs, Schedule, Transfers};
 use crate::writes::{Proposals, Writer};
 
@@ -31,7 +32,6 @@ pub(super) struct Parts {
     /// A random number for this run, never 0.
     pub(super) run_id: u64,
     pub(super) starts: Arc<StartRecords>,
-    pub(super) known_urls: Arc<KnownUrls>,
     pub(super) proposals: Arc<Proposals>,
     pub(super) applier: ApplierHandle,
     pub(super) retention: Retention,
@@ -67,7 +67,7 @@ pub(super) fn assemble<E: Environment>(
         proposals: proposals.clone(),
         writer: writer.clone(),
         elections: elections.clone(),
-        witness: witness_tasks(&writer, setup.file(seen_file::FILE)),
+        witness: witness_tasks(&writer),
         configure: Arc::default(),
     });
     let pilot = Arc::new(Pilot {
@@ -76,7 +76,7 @@ pub(super) fn assemble<E: Environment>(
         peers: raft.peers.clone(),
         reads: reads.clone(),
         changes: changes.clone(),
-        known_urls: parts.known_urls.clone(),
+        known_urls: Default::default(),
         tls_trial: Wait::Pending.into(),
         scale: Default::default(),
         turn: Default::default(),
@@ -93,7 +93,7 @@ pub(super) fn assemble<E: Environment>(
             caught_up: watch::Sender::new(false),
         }),
         leases: leases(&raft, budget, &reads, &parts),
-        snapshots: snapshots(&raft, budget, setup.file(replace::LAST_MEMBERS), &parts),
+        snapshots: snapshots(&raft, budget, Directory::of(setup), &parts),
         backups: Backups::new(parts.applier, parts.transfers, repairs.clone()),
         budget: budget.clone(),
         proposals: parts.proposals,
@@ -132,15 +132,11 @@ fn health<E: Environment>(
     })
 }
 
-fn witness_tasks<E: Environment>(
-    writer: &Arc<Writer<E>>,
-    seen_file: SmallFile,
-) -> Arc<WitnessTasks<E>> {
+fn witness_tasks<E: Environment>(writer: &Arc<Writer<E>>) -> Arc<WitnessTasks<E>> {
     Arc::new(WitnessTasks {
         raft: writer.raft.clone(),
         health: writer.health.clone(),
         writer: writer.clone(),
-        seen_file,
         proven: Default::default(),
         lost: Default::default(),
     })
@@ -169,7 +165,7 @@ fn leases<E: Environment>(
 fn snapshots<E: Environment>(
     raft: &Arc<RaftMember<E>>,
     budget: &Arc<Budget>,
-    last_members: SmallFile,
+    directory: Directory,
     parts: &Parts,
 ) -> Arc<Snapshots<E>> {
     Arc::new(Snapshots {
@@ -179,7 +175,7 @@ fn snapshots<E: Environment>(
         schedule: parts.schedule.clone(),
         retention: parts.retention.clone(),
         transfers: parts.transfers.clone(),
-        last_members,
+        save_members: Arc::new(move |members| directory.write(&LAST_MEMBERS, members)),
         feed: Arc::default(),
         incoming: Arc::default(),
     })

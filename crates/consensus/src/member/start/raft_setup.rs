@@ -9,13 +9,11 @@ use openraft::{Config, Raft, SnapshotPolicy};
 use tokio::sync::watch;
 
 use super::assembly::Parts;
-use super::replay;
-use super::startup_workers::StartupWorkers;
 use crate::environment::{Environment, MemberSetup, Settings, StartError, disk_error};
-use crate::membership::witness::seen_file;
-use crate::peers::list_file::PeerList;
+use crate::member::replay;
+use crate::member::startup_workers::StartupWorkers;
 use crate::peers::messages::{Entry, Payload, vote_from_log};
-use crate::peers::{Addresses, Greeter, OwnHistory, Peers};
+use crate::peers::{Addresses, Greeter, OwnHistory, PeerList, Peers};
 use crate::raft::adapters::{
     AppliedIndex, LogStore, NetworkFactory, PurgeLimit, SoleMember, StateMachine,
 };
@@ -53,7 +51,7 @@ pub(super) async fn build_raft<E: Environment>(
     // A run leads in a term once at most, so its id tells that leadership from any other.
     log_store.record_leaderships(parts.run_id, history.clone());
     let sync_reports = Arc::new(SyncReports::new(log_store.events.clone()));
-    let witness = Arc::new(witness(setup, parts)?);
+    let witness = Arc::new(Witness::new(settings, parts.run_id, transfers.clock.clone()));
     let round_trips = Arc::new(RoundTrips::new(timeout));
     let network = NetworkFactory {
         peers: peers.clone(),
@@ -92,15 +90,6 @@ pub(super) async fn build_raft<E: Environment>(
         stop: stop.clone(),
         admitted: watch::Sender::new(false),
     })
-}
-
-fn witness<T>(setup: &MemberSetup<T>, parts: &Parts) -> Result<Witness, StartError> {
-    let witness = Witness::new(&setup.settings, parts.run_id, parts.transfers.clock.clone());
-    if setup.settings.witness.is_some() {
-        let seen = seen_file::load(&setup.file(seen_file::FILE)).map_err(disk_error)?;
-        witness.knowledge.lock().seen = seen;
-    }
-    Ok(witness)
 }
 
 fn log_store(parts: &Parts, sole: Arc<SoleMember>, machine: &Machine) -> LogStore {

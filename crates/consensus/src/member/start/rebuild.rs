@@ -13,15 +13,14 @@ use kvorum_machine::Checkpoints;
 use kvorum_types::{MemberId, Position};
 use kvorum_wal::Log;
 
-use super::replay;
-use super::startup_workers::StartupWorkers;
 use crate::environment::{
     Channel, Clock, Environment, FatalError, MemberSetup, Notifier, StartError, Stop, Transport,
 };
-use crate::member::directory::peer_list;
+use crate::member::lifecycle::{Directory, open};
+use crate::member::replay;
+use crate::member::startup_workers::StartupWorkers;
+use crate::peers::Addresses;
 use crate::peers::messages::{Entry, Membership, Payload, membership};
-use crate::peers::{Addresses, list_file};
-use crate::snapshots::replace;
 use crate::storage::{Incoming, Transfers, checkpoints, refuse, snapshot_receive};
 
 /// The number of times all members are asked before the start fails.
@@ -41,9 +40,10 @@ pub(crate) async fn fetch<E: Environment>(
     let (checkpointer, _, transfers) =
         checkpoints::new(found, None, clock, Notifier::default(), stop.clone());
     startup.checkpointer = Some(checkpointer);
-    let addresses = Addresses::new(None, peer_list::load(setup));
-    let last_members = list_file::read(&*setup.disk, &setup.data_dir.join(replace::LAST_MEMBERS));
-    for (id, urls) in last_members.map_err(no_snapshot)? {
+    let directory = Directory::of(setup);
+    let peer_list = open::peer_list(&directory, &setup.settings).map_err(no_snapshot)?;
+    let addresses = Addresses::new(None, peer_list);
+    for (id, urls) in open::last_members(&directory).map_err(no_snapshot)? {
         addresses.set_fallback(id, &urls);
     }
     // A member that has joined gets no addresses from its operator. Damaged checkpoints may still name the members, and

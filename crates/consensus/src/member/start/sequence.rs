@@ -13,30 +13,27 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_machine::{self as machine, LogExtent, OpenError, RejectedState};
+use kvorum_policy::lifecycle::State;
 use kvorum_types::Position;
 use kvorum_wal::{Log, Wal};
 
 use super::assembly::{Parts, assemble};
-use super::force_new_cluster::{self, make_only_member, pending_force_entry};
 use super::raft_setup::build_raft;
 use super::rebuild;
-use super::replay::{self, Replayed};
-use super::startup_workers::StartupWorkers;
 use super::workers::build_workers;
 use crate::environment::{
-    Clock, Environment, FatalError, MemberSetup, Settings, SmallFile, StartError, Stop, Transport,
-    Workers, disk_error, random,
+    Clock, Environment, FatalError, MemberSetup, Settings, StartError, Stop, Transport, Workers,
+    disk_error, random,
 };
 use crate::member::background::{store_step, tasks};
 use crate::member::components::{Components, Notifiers};
-use crate::member::directory::conversion;
-use crate::member::directory::open::{self, Directory};
-use crate::membership::admission::StartCheck;
-use crate::membership::admission::old_copy::{self, OutdatedFile};
-use crate::membership::autopilot::known_urls::KnownUrls;
-use crate::membership::forced_peers::{self, ForcedPeers};
-use crate::membership::removal;
-use crate::raft::RaftMember;
+use crate::member::lifecycle::Directory;
+use crate::member::lifecycle::force::{make_only_member, pending_force_entry};
+use crate::member::lifecycle::open::{self, OpenLog};
+use crate::member::lifecycle::running::{Lifecycle, Saver};
+use crate::member::offline::conversion;
+use crate::member::replay::{self, Replayed};
+use crate::member::startup_workers::StartupWorkers;
 use crate::snapshots::Retention;
 use crate::storage::{ApplierHandle, checkpoints};
 use crate::writes::Proposals;
@@ -45,7 +42,8 @@ pub(crate) async fn start<E: Environment>(
     setup: MemberSetup<E::Transport>,
 ) -> Result<(Arc<Components<E>>, Workers), StartError> {
     check(&setup.settings)?;
-    let Directory { wal: opened, starts, peer_list, is_unused } = open::open::<E>(&setup)?;
+    let directory = Directory::of(&setup);
+    let OpenLog { wal: opened, mut state, starts } = open::open_log::<E>(&directory, &setup)?;
     let stop = Arc::new(stop_of(&setup.settings));
     let notifiers = Notifiers::default();
     let MemberSetup { settings, transport, .. } = &setup;
@@ -56,18 +54,17 @@ pub(crate) async fn start<E: Environment>(
     let mut startup = StartupWorkers::new::<E::Runtime>(writer, reader);
     let opened = open_and_replay::<E>(&setup, &log, &stop, &mut startup).await?;
     let machine::Opened { machine, maintainer, checkpoints, .. } = opened;
-    removal::check_state(&machine, settings.id)?;
+    open::check_not_removed(&machine, settings.id)?;
     let run_id = random::<E::Runtime>().max(1);
     // An earlier start with the flag may have been interrupted before its entry was applied.
     let forced = match settings.force_new_cluster {
         true => make_only_member(settings, run_id, &machine, &log, &mut startup).await?,
         false => pending_force_entry(settings.id, &machine, &log, &mut startup).await?,
     };
-    let outdated = OutdatedFile::load(setup.file(old_copy::FILE), forced.is_some());
-    let outdated = outdated.map_err(disk_error)?;
-    let forced_peers = ForcedPeers::load(setup.file(forced_peers::FILE)).map_err(disk_error)?;
-    let is_forced = forced.is_some() || settings.force_new_cluster;
-    let known_urls = KnownUrls::load(setup.disk.clone(), &setup.data_dir, is_forced);
+    if forced.is_some() || settings.force_new_cluster {
+        open::record_force(&directory).map_err(disk_error)?;
+        state = State::Forced;
+    }
 
     let clock = Arc::new(setup.clock.clone().unwrap_or_else(Clock::start::<E::Runtime>));
     let notifier = notifiers.checkpointer.clone();
@@ -77,7 +74,6 @@ pub(crate) async fn start<E: Environment>(
 
     let proposals = Proposals::new::<E>(&setup, incarnation, log.clone(), clock);
     let parts = Parts {
-        known_urls: Arc::new(known_urls.map_err(disk_error)?),
         proposals: Arc::new(proposals),
         applier: ApplierHandle::new(notifiers.applier.clone()),
         retention: Retention::new(log.clone(), &transfers, settings),
@@ -90,66 +86,42 @@ pub(crate) async fn start<E: Environment>(
         schedule,
         transfers,
     };
+    let peer_list = open::peer_list(&directory, settings).map_err(disk_error)?;
     let raft = build_raft::<E>(&setup, &parts, peer_list, &machine, &mut startup).await?;
     let components = Arc::new(assemble(&setup, parts, Arc::new(raft)));
+    let transfers = components.snapshots.transfers.clone();
+    let saver = Saver::load(directory, components.pilot.clone(), transfers);
+    let saver = saver.map_err(disk_error)?;
     let workers = build_workers(&components, startup, machine, maintainer);
-    run(&components, is_unused, forced, outdated, setup.file(removal::MARKER), forced_peers);
+    let lifecycle = Lifecycle::new(&components.changes, &saver, state);
+    run(&components, lifecycle, saver, forced);
     Ok((components, workers))
 }
 
-/// Starts Raft and all tasks. One of them decides when the member may vote.
+/// Starts Raft and all tasks. The life cycle decides when the member may vote.
 fn run<E: Environment>(
     components: &Arc<Components<E>>,
-    is_unused: bool,
-    forced: Option<Position>,
-    outdated: OutdatedFile,
-    marker: SmallFile,
-    forced_peers: ForcedPeers,
+    lifecycle: Lifecycle<E>,
+    saver: Saver<E>,
+    force_entry: Option<Position>,
 ) {
-    let Components { raft, health, snapshots, budget, .. } = &**components;
-    // A member without others has nobody to ask. A forced one elects itself, but answers no peer yet.
-    let is_checked = forced.is_none() && (is_unused || has_others(raft));
-    raft.admitted.send_replace(forced.is_none() && !is_checked);
-    let peers = raft.peers.clone();
-    let check = StartCheck { raft: raft.clone(), health: health.clone(), peers };
-    // A member that may be a copy must not disturb the peers of its original.
-    let old_urls = check.old_urls().filter(|_| is_checked && !is_unused);
-    if old_urls.is_some() || forced.is_some() {
-        raft.peers.dialer.forbid_calls();
-    }
-    // No election before the start check has passed: a wiped or outdated disk may have forgotten a vote.
-    raft.openraft.runtime_config().elect(!is_checked);
+    let Components { raft, snapshots, budget, .. } = &**components;
+    let lifecycle_task = lifecycle.begin(force_entry);
     raft.openraft.run();
-    tasks::spawn_all(components, marker, forced_peers);
-    if is_unused {
-        raft.spawn(check.admit_first_start());
-    } else if is_checked {
-        raft.spawn(check.admit_restart(old_urls, outdated, snapshots.transfers.clone()));
-    }
+    tasks::spawn_all(components);
+    raft.spawn(lifecycle_task);
+    raft.spawn(saver.run());
     raft.spawn(snapshots.clone().purge_after_checkpoints());
     raft.spawn(snapshots.clone().purge_after_catch_ups());
     raft.spawn(snapshots.delete_abandoned_partials());
     if budget.reserve_bytes > 0 {
         raft.spawn(snapshots.clone().replace_when_stuck());
     }
-    if let Some(last) = forced {
-        raft.spawn(force_new_cluster::run(raft.clone(), last));
-    }
-}
-
-/// True if there are other members that may have seen this one. Before the first entry is applied, only the operator's
-/// list names others.
-fn has_others<E: Environment>(raft: &RaftMember<E>) -> bool {
-    let members = raft.reader.members();
-    match members.is_empty() {
-        true => raft.peers.addresses.known().iter().any(|id| !raft.is_me(*id)),
-        false => members.iter().any(|member| !raft.is_me(member.id)),
-    }
 }
 
 fn stop_of(settings: &Settings) -> Stop {
     let mut stop = Stop::new(settings.id);
-    if settings.autopilot.as_ref().is_some_and(|it| it.others().next().is_some()) {
+    if settings.autopilot.as_ref().is_some_and(|it| it.lists_peers()) {
         // These errors ask an operator to replace the member, which autopilot does by itself.
         stop.is_cured =
             |error| matches!(error, FatalError::LogLost { .. } | FatalError::Outdated { .. });

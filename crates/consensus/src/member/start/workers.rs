@@ -5,7 +5,6 @@ use std::sync::Arc;
 use kvorum_machine::Machine;
 use kvorum_mvcc::Maintainer;
 
-use super::startup_workers::StartupWorkers;
 use crate::environment::{
     CHECKPOINT_WORKER, CommandTimer, Environment, FatalError, LOG_WRITER, Notifier, OnHang, Step,
     Worker, Workers,
@@ -14,6 +13,7 @@ use crate::member::background::clients::Clients;
 use crate::member::background::store_step::StoreStep;
 use crate::member::background::worker_steps::WorkerSteps;
 use crate::member::components::Components;
+use crate::member::startup_workers::StartupWorkers;
 use crate::snapshots::{Snapshots, retention};
 use crate::storage::reclaim::Reclaimer;
 use crate::storage::{Applier, CheckpointPolicy};

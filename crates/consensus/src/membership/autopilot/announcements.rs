@@ -21,9 +21,8 @@ use kvorum_types::MemberId;
 use parking_lot::Mutex;
 
 use super::Pilot;
-use super::known_urls::UrlList;
+use super::known_urls::KnownUrls;
 use crate::environment::{Autopilot, Environment};
-use crate::storage::Transfers;
 
 /// The number of announcements to a URL in an election timeout, which is the time that a newcomer waits for one.
 const ANNOUNCEMENTS_PER_ELECTION: u32 = 2;
@@ -44,7 +43,7 @@ impl<E: Environment> Pilot<E> {
                 peers.flat_map(|id| self.peers.addresses.of(*id)).collect();
             answerers.lock().retain(|_, id| in_touch.contains(id));
             answering.extend(answerers.lock().keys().cloned());
-            let urls = targets(&self.known_urls.list(), &autopilot, &answering);
+            let urls = targets(&self.known_urls.lock(), &autopilot, &answering);
             if urls.is_empty() {
                 self.raft.pause(interval).await;
                 continue;
@@ -65,12 +64,8 @@ impl<E: Environment> Pilot<E> {
         }
     }
 
-    /// Keeps the file of the known URLs current.
-    pub(super) async fn remember_members(
-        self: Arc<Self>,
-        autopilot: Autopilot,
-        transfers: Transfers,
-    ) {
+    /// Keeps the known URLs current.
+    pub(super) async fn remember_members(self: Arc<Self>, autopilot: Autopilot) {
         loop {
             let members = self.raft.reader.members();
             // An older list may be from before a force.
@@ -80,11 +75,8 @@ impl<E: Environment> Pilot<E> {
             let others =
                 members.iter().filter(|it| !self.raft.is_me(it.id)).flat_map(|it| &it.peer_urls);
             let present: Vec<String> = others.chain(&autopilot.peer_urls).cloned().collect();
-            if is_current && self.known_urls.update(&present) {
-                let known_urls = self.known_urls.clone();
-                if let Err(error) = transfers.run(move || known_urls.save()).await.flatten() {
-                    tracing::debug!(%error, "the members' URLs were not saved, will retry");
-                }
+            if is_current {
+                self.known_urls.lock().update(&present);
             }
             self.raft.pause(self.raft.election_timeout() / ANNOUNCEMENTS_PER_ELECTION).await;
         }
@@ -128,7 +120,7 @@ impl<E: Environment> Pilot<E> {
 }
 
 /// The URLs that get an announcement. At those in `answering` is a member that is in touch.
-fn targets(known: &UrlList, autopilot: &Autopilot, answering: &[String]) -> BTreeSet<String> {
+fn targets(known: &KnownUrls, autopilot: &Autopilot, answering: &[String]) -> BTreeSet<String> {
     let listed = autopilot.listed.values().flatten().filter(|_| !known.is_forced);
     // The settings may still list a member with the scheme that it had before TLS was switched on or off.
     let taken: Vec<&str> =
@@ -167,7 +159,7 @@ mod tests {
             ("own", true, "", ""),
             ("own joined-since", true, "", "joined-since"),
         ] {
-            let known = UrlList { urls: urls(known), is_forced };
+            let known = KnownUrls { urls: urls(known), is_forced };
             let targets = targets(&known, &autopilot, &urls(answering));
             assert_eq!(Vec::from_iter(targets), urls(called), "{known:?}");
         }

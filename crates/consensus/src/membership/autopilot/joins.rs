@@ -85,7 +85,7 @@ impl<E: Environment> Pilot<E> {
             member_id: own.id,
             members,
             is_bootstrap,
-            known_urls: self.known_urls.list().urls,
+            known_urls: self.known_urls.lock().urls.clone(),
             was_removed_by_force: former.is_some_and(|id| self.may_be_forced_out(MemberId(id))),
         }))
     }

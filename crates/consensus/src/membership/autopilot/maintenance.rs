@@ -17,14 +17,13 @@ use kvorum_types::MemberId;
 use super::Pilot;
 use crate::environment::{Autopilot, Decision, Environment, Observation};
 use crate::membership::{MemberChange, MemberChangeError};
-use crate::storage::Transfers;
 
 impl<E: Environment> Pilot<E> {
     /// Starts the tasks, if this member has autopilot.
-    pub(crate) fn spawn(self: &Arc<Self>, transfers: Transfers) {
+    pub(crate) fn spawn(self: &Arc<Self>) {
         let Some(autopilot) = &self.raft.settings.autopilot else { return };
         self.raft.spawn(self.clone().run_announcements(autopilot.clone()));
-        self.raft.spawn(self.clone().remember_members(autopilot.clone(), transfers));
+        self.raft.spawn(self.clone().remember_members(autopilot.clone()));
         self.raft.spawn(self.clone().run_maintenance(autopilot.clone()));
         self.raft.spawn(self.clone().keep_address_listed(autopilot.clone()));
     }

@@ -8,14 +8,14 @@
 //! | `address` | every member | keeps its own peer URLs listed |
 //! | `announcements` | every member | makes the cluster known where no member answers |
 //!
-//! The newcomer's side is `member::directory::newcomer`. Every decision is an ordinary change of the members, so it needs a quorum.
+//! The joining member's side is `member::lifecycle::starting`. Every decision is an ordinary change of the members, so it needs a quorum.
 //! It is made from the current list, and nothing is left to finish for the next leader: a voter is removed in the same entry that
 //! lists its successor as a voter.
 
 mod address;
 mod announcements;
 mod joins;
-pub(crate) mod known_urls;
+mod known_urls;
 mod maintenance;
 pub(crate) mod orchestrator;
 mod scale_down;
@@ -25,7 +25,6 @@ use std::sync::{Arc, OnceLock};
 use kvorum_policy::membership::tls_switch::Wait;
 use parking_lot::Mutex;
 
-use self::known_urls::KnownUrls;
 use self::orchestrator::ScaleReader;
 use super::Changes;
 use crate::environment::Environment;
@@ -34,6 +33,7 @@ use crate::peers::Peers;
 use crate::raft::RaftMember;
 use crate::reads::Reads;
 
+pub(crate) use self::known_urls::KnownUrls;
 pub use self::orchestrator::Orchestrator;
 
 /// Gathers the facts for [`kvorum_policy::membership`], and carries its decisions out.
@@ -43,7 +43,7 @@ pub(crate) struct Pilot<E: Environment> {
     pub(crate) peers: Arc<Peers<E::Transport>>,
     pub(crate) reads: Arc<Reads>,
     pub(crate) changes: Arc<Changes<E>>,
-    pub(crate) known_urls: Arc<KnownUrls>,
+    pub(crate) known_urls: Mutex<KnownUrls>,
     /// Set if an orchestrator runs this member.
     pub(crate) scale: OnceLock<ScaleReader>,
     /// The result of the last trial of TLS.

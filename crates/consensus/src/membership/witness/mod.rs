@@ -5,7 +5,6 @@
 //! | `holding` | the leader | holds and releases the witness, and finds out that its record is lost |
 //! | `enrolment`, `trial` | the leader | creates a record, and proves that conditions work and that all voters share it |
 //! | `checks` | every member | writes the record now and then, and tells the operator of faults |
-//! | `seen_file` | every member | remembers the newest record across a restart |
 //!
 //! The witness enters and leaves the Raft configuration by the steps of `configure`. A lost record is never written again: a
 //! quorum of members removes that witness, and adds another.
@@ -15,7 +14,6 @@ mod enrolment;
 mod holding;
 mod pace;
 mod retry;
-pub(crate) mod seen_file;
 mod trial;
 
 use std::sync::Arc;
@@ -26,10 +24,9 @@ use kvorum_types::MemberId;
 use kvorum_witness::{Call, WitnessId};
 use parking_lot::Mutex;
 
-use crate::environment::{Environment, SmallFile};
+use crate::environment::Environment;
 use crate::health::Health;
 use crate::raft::RaftMember;
-use crate::storage::Transfers;
 use crate::writes::Writer;
 
 /// Gathers the facts for [`kvorum_policy::witness`], and carries its decisions out.
@@ -37,7 +34,6 @@ pub(crate) struct WitnessTasks<E: Environment> {
     pub(crate) raft: Arc<RaftMember<E>>,
     pub(crate) health: Arc<Health<E>>,
     pub(crate) writer: Arc<Writer<E>>,
-    pub(crate) seen_file: SmallFile,
     /// A record that all voters can use, and that has never been in a configuration.
     pub(crate) proven: Mutex<Option<WitnessId>>,
     /// A record that this leader cannot use any more.
@@ -46,14 +42,13 @@ pub(crate) struct WitnessTasks<E: Environment> {
 
 impl<E: Environment> WitnessTasks<E> {
     /// Starts the tasks, if this member has a location.
-    pub(crate) fn spawn(self: &Arc<Self>, transfers: Transfers) {
+    pub(crate) fn spawn(self: &Arc<Self>) {
         let Some(settings) = &self.raft.settings.witness else { return };
         self.update_facts();
         self.raft.spawn(self.clone().run_holds(settings.check_interval));
         self.raft.spawn(self.clone().run_enrolment(settings.check_interval));
         self.raft.spawn(self.clone().run_checks(settings.check_interval));
         self.raft.spawn(self.clone().run_reports());
-        self.raft.spawn(self.clone().save_seen(transfers));
         self.raft.spawn(self.clone().save_commits());
     }
 

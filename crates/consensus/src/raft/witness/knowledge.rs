@@ -34,6 +34,11 @@ pub(crate) enum Fault {
          one again, restart this member"
     )]
     Reverted,
+    #[error(
+        "the file member/witness is damaged, so it cannot tell whether the record is the newest: start the other members. If \
+         they are lost, and the location was not restored from a backup, stop this member and run `kvorum forget witness DATA_DIR`"
+    )]
+    DamagedFile,
     #[error("a copy of this cluster, or a member that is cut off, has written a later vote")]
     Outvoted,
     #[error("the location ignores the conditions of writes: use another, and restart")]
@@ -62,6 +67,8 @@ pub(super) struct Cached {
 #[derive(Default)]
 pub(crate) struct Knowledge {
     pub(crate) seen: Seen,
+    /// True if an earlier run may have seen a newer record than `seen`, because the file that says so is damaged.
+    pub(crate) is_unknown: bool,
     /// Saves the read before a write. Its counter is that of `seen`.
     pub(super) cached: Option<Cached>,
     /// True once the record has gone back. Later writes would hide that, so it is never trusted again.
@@ -83,11 +90,23 @@ pub(crate) struct Knowledge {
 }
 
 impl Knowledge {
+    /// Continues with what the last run has saved. None if that is unknown.
+    pub(crate) fn resume(&mut self, saved: Option<Seen>) {
+        self.seen = saved.unwrap_or_default();
+        self.is_unknown = saved.is_none();
+    }
+
+    /// The state of the record to save for the next run. None while it is unknown.
+    pub(crate) fn known(&self) -> Option<Seen> {
+        (!self.is_unknown).then_some(self.seen)
+    }
+
     /// Forgets the current record, if `id` is another.
     pub(crate) fn select(&mut self, id: WitnessId) {
         if self.seen.id != id {
             *self = Knowledge {
                 seen: Seen { id, ..Seen::default() },
+                is_unknown: self.is_unknown,
                 ban: self.ban.take(),
                 request_count: self.request_count,
                 ..Knowledge::default()

@@ -1,0 +1,298 @@
+//! Derives the state of a member from its files, and records the errors that change the state.
+
+use std::io;
+
+use kvorum_machine::{self as machine, LogEvidence};
+use kvorum_policy::lifecycle::{DiskEnd, Exit, State};
+use kvorum_wal::{Identity, OpenError, inspect};
+
+use super::formats::{HOLDERS, ID, JOINED, OUTDATED, REMOVED, RESTORING, UNUSABLE};
+use super::{Directory, wal_location};
+use crate::environment::{Autopilot, FatalError, StartError, disk_error};
+
+/// What a directory says.
+pub(crate) struct Found {
+    pub(crate) state: State,
+    /// The ids in the log. None if there is no log, or its identity is damaged.
+    pub(crate) ids: Option<Identity>,
+    /// The error that a start on this data has met, or would meet.
+    pub(crate) error: Option<StartError>,
+}
+
+impl Directory {
+    /// Reads the state. Changes nothing. An error of the disk is returned as such, and is never taken for damage.
+    pub(crate) fn examine(&self) -> Result<Found, StartError> {
+        wal_location::check(self)?;
+        let ids = self.readable_identity().map_err(disk_error)?;
+        let found = |state| Ok(Found { state, ids, error: None });
+        if self.is_setting_aside().map_err(disk_error)? {
+            return found(State::SettingAside);
+        }
+        let has_state = LogEvidence::read(&*self.disk, &self.member_dir)?.has_state();
+        if self.has(&RESTORING).map_err(disk_error)? {
+            // A restore writes the state last.
+            return found(State::Restoring { is_complete: has_state });
+        }
+        match self.state_of_log(ids, has_state) {
+            Ok(state) => found(state),
+            Err(error) => match (state_after_failed_start(&error), self.removal()?) {
+                (Some(damaged), removed) => {
+                    Ok(Found { state: removed.unwrap_or(damaged), ids, error: Some(error) })
+                }
+                (None, _) => Err(error),
+            },
+        }
+    }
+
+    /// Records for the next start that the data is unusable, if `error` says so. Call it after the member has stopped.
+    ///
+    /// Only a member that can rejoin needs that, because any other start meets the error again, and exits.
+    pub fn record_failure(&self, autopilot: &Autopilot, error: &FatalError) {
+        if let Some(reason) = damage_in(error).filter(|_| autopilot.lists_peers()) {
+            // Without the file, the next start meets the error again, and tries again.
+            drop(self.write(&UNUSABLE, &Some(reason)));
+        }
+    }
+
+    /// The identity of a log that has to exist.
+    pub(crate) fn identity(&self) -> Result<Identity, OpenError> {
+        kvorum_wal::identity(&*self.disk, &self.wal_dir)?.ok_or_else(|| self.missing_log())
+    }
+
+    /// The identity of the log. None if it is missing or damaged. An error of the disk says neither.
+    pub(super) fn readable_identity(&self) -> io::Result<Option<Identity>> {
+        match kvorum_wal::identity(&*self.disk, &self.wal_dir) {
+            Err(OpenError::Io { path, source }) => {
+                Err(io::Error::new(source.kind(), format!("{}: {source}", path.display())))
+            }
+            read => Ok(read.ok().flatten()),
+        }
+    }
+
+    fn state_of_log(&self, ids: Option<Identity>, has_state: bool) -> Result<State, StartError> {
+        let is_unused = kvorum_wal::is_unused(&*self.disk, &self.wal_dir)?;
+        if is_unused && (has_state || (ids.is_none() && wal_location::has_had_log(self)?)) {
+            return Err(self.missing_log().into());
+        }
+        let Some(ids) = ids else { return Ok(State::Empty) };
+        let unusable = self.read(&UNUSABLE).map_err(disk_error)?.flatten();
+        let ended = self.removal()?.or(unusable.map(|reason| State::Damaged { reason }));
+        match ended {
+            Some(ended) if is_unused => {
+                Ok(State::Refused { reason: ended.problem().unwrap_or_default() })
+            }
+            Some(ended) => Ok(ended),
+            None if is_unused => self.state_without_data(ids).map_err(disk_error),
+            None => self.state_with_data(),
+        }
+    }
+
+    fn state_without_data(&self, ids: Identity) -> io::Result<State> {
+        // The autopilot saves the peer list for a bootstrap too, but knows of a member with data only after a join.
+        let has_offered_id =
+            self.read(&ID)?.flatten() == Some(ids.member) && !self.has(&HOLDERS)?;
+        match self.has(&JOINED)? && !has_offered_id {
+            true => Ok(State::Joining),
+            false => Ok(State::Bootstrapping),
+        }
+    }
+
+    fn state_with_data(&self) -> Result<State, StartError> {
+        // The newer log may be back on its own volume, while the file is still here.
+        if let Some(lacks) = self.read(&OUTDATED).map_err(disk_error)? {
+            let log = inspect::verify(&*self.disk, &self.wal_dir)?;
+            let voted_term = log.vote.map_or(0, |vote| vote.term);
+            if (DiskEnd { voted_term, last: log.last.or(log.purged) }).lacks(lacks) {
+                return Ok(State::Outdated { lacks });
+            }
+        }
+        Ok(if self.had_force_flag().map_err(disk_error)? { State::Forced } else { State::Member })
+    }
+
+    fn missing_log(&self) -> OpenError {
+        let what =
+            "there is no log here, though the data directory has a state (is --wal-dir right?)";
+        OpenError::BadIdentity { path: self.wal_dir.clone(), what }
+    }
+
+    fn removal(&self) -> Result<Option<State>, StartError> {
+        let removal = self.read(&REMOVED).map_err(disk_error)?;
+        Ok(removal.map(|removal| State::Removed { by_force: removal.by_force }))
+    }
+}
+
+/// True if the next start of a member with autopilot cures the error that has stopped it.
+pub fn is_cured_by_restart(error: &FatalError) -> bool {
+    matches!(error, FatalError::NotAdmitted | FatalError::Removed | FatalError::Outdated { .. })
+        || damage_in(error).is_some()
+}
+
+/// The state of a member whose start has failed because of its data. None for any other error, such as one of the disk.
+pub(crate) fn state_after_failed_start(error: &StartError) -> Option<State> {
+    match error {
+        StartError::Log(error @ (OpenError::Corrupt { .. } | OpenError::BadIdentity { .. })) => {
+            Some(State::Damaged { reason: format!("its log is damaged: {error}") })
+        }
+        StartError::Removed => Some(State::Removed { by_force: false }),
+        StartError::Fatal(error) => damage_in(error).map(|reason| State::Damaged { reason }),
+        _ => None,
+    }
+}
+
+/// The reason why a member cannot run on its data again, if an error shows that.
+fn damage_in(error: &FatalError) -> Option<String> {
+    match error {
+        FatalError::LogLost { peer } => Some(Exit::log_lost_reason(*peer)),
+        FatalError::Machine(error) => match &**error {
+            machine::FatalError::RecordLost { record, .. } => {
+                Some(format!("an entry needs {record}, which is lost"))
+            }
+            _ => None,
+        },
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+    use std::sync::Arc;
+    use std::time::Duration;
+
+    use kvorum_disk::{Disk, FaultyDisk};
+    use kvorum_mvcc::MissingRecord;
+    use kvorum_policy::lifecycle::Promise;
+    use kvorum_types::{ClusterId, MemberId};
+    use kvorum_wal::{Options, Vote, Wal};
+
+    use super::*;
+
+    const PEER: MemberId = MemberId(2);
+
+    /// The log in a test's directory.
+    #[derive(Clone, Copy)]
+    enum Log {
+        None,
+        Unused,
+        WithVote,
+    }
+
+    /// A directory with a log of member 1, and with these files.
+    fn directory(log: Log, files: &[(&str, &str)]) -> (FaultyDisk, Directory) {
+        let disk = FaultyDisk::new();
+        let directory = Directory {
+            disk: Arc::new(disk.clone()),
+            member_dir: "/data/member".into(),
+            wal_dir: "/data/member/wal".into(),
+        };
+        disk.create_dir_all(&directory.member_dir).unwrap();
+        if !matches!(log, Log::None) {
+            let options = Options { segment_bytes: 64 << 10, ..Options::default() };
+            let Directory { disk, wal_dir, .. } = directory.clone();
+            let opened = kvorum_wal::open(disk, &wal_dir, ClusterId(7), MemberId(1), options);
+            let Wal { log: opened, mut writer, .. } = opened.unwrap();
+            if matches!(log, Log::WithVote) {
+                opened.save_vote(Vote { term: 1, ..Vote::default() }, Box::new(drop));
+                while !writer.step().unwrap().idle {}
+            }
+        }
+        for (name, text) in files {
+            disk.set_contents(&Path::new("/data").join(name), text.as_bytes()).unwrap();
+        }
+        (disk, directory)
+    }
+
+    /// The settings of the member `a`, with one initial member for each letter.
+    fn autopilot(names: &str) -> Autopilot {
+        let listed = |name| (format!("{name}"), vec![format!("http://{name}:2380")]);
+        Autopilot {
+            name: "a".to_owned(),
+            peer_urls: Vec::new(),
+            listed: names.chars().map(listed).collect(),
+            voters: 3,
+            voters_min: 3,
+            remove_after: Duration::MAX,
+            restores: false,
+            may_start_empty: true,
+        }
+    }
+
+    #[test]
+    fn the_files_and_the_log_give_one_state() {
+        let joined = ("member/joined", "2 http://b:2380\n");
+        let removed = ("member/removed", "member 1 was removed from cluster 7\n");
+        let old_removal = ("member/unusable", "it was removed from the cluster");
+        let cases: [(Log, &[(&str, &str)], &str); 17] = [
+            (Log::None, &[], "empty"),
+            (Log::None, &[removed, ("member/id", "1\n")], "empty"),
+            (Log::None, &[("member/restoring", "")], "restoring"),
+            (Log::None, &[("member/setting-aside", ""), removed], "setting-aside"),
+            (Log::Unused, &[], "bootstrapping"),
+            (Log::Unused, &[joined, ("member/id", "1\n")], "bootstrapping"),
+            (Log::Unused, &[joined, ("member/id", "1\n"), ("member/holders", "2 \n")], "joining"),
+            (Log::Unused, &[joined], "joining"),
+            (Log::Unused, &[joined, removed], "refused"),
+            (Log::WithVote, &[joined], "member"),
+            (Log::WithVote, &[("forced", "")], "forced"),
+            (Log::WithVote, &[("member/outdated", "vote 2\n")], "outdated"),
+            (Log::WithVote, &[("member/outdated", "vote 1\n")], "member"),
+            (Log::WithVote, &[removed, old_removal, ("forced", "")], "removed"),
+            (Log::WithVote, &[old_removal], "member"),
+            (Log::WithVote, &[("member/unusable", "it is an older copy")], "member"),
+            (Log::WithVote, &[("member/unusable", "an entry needs a record")], "damaged"),
+        ];
+        for (log, files, expected) in cases {
+            assert_eq!(
+                directory(log, files).1.examine().unwrap().state.name(),
+                expected,
+                "{files:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_damaged_file_is_named_and_is_not_taken_for_a_missing_one() {
+        let (_, directory) = directory(Log::WithVote, &[("member/outdated", "\0\0\0\0")]);
+        assert_eq!(directory.examine().unwrap().state, State::Outdated { lacks: Promise::Unknown });
+        assert_eq!(directory.damaged_files().unwrap(), [Path::new("/data/member/outdated")]);
+    }
+
+    #[test]
+    fn a_damaged_log_is_a_state_and_an_error_of_the_disk_is_none() {
+        let (disk, directory) = directory(Log::WithVote, &[]);
+        for operation in 1.. {
+            disk.fail_nth(None, operation, io::ErrorKind::Other);
+            let Ok(found) = directory.examine() else { continue };
+            assert_eq!(found.state, State::Member, "operation {operation}");
+            // The fault is still to come if the examination has fewer operations.
+            if disk.exists(&directory.member_dir).is_err() {
+                break;
+            }
+        }
+        disk.flip(&directory.wal_dir.join("identity"), 20, 1).unwrap();
+        let Found { state, error, .. } = directory.examine().unwrap();
+        assert!(state.problem().unwrap().starts_with("its log is damaged"), "{state:?}");
+        assert!(matches!(error, Some(StartError::Log(_))));
+    }
+
+    #[test]
+    fn only_an_error_about_the_data_marks_it_as_damaged() {
+        let record = MissingRecord { revision: Default::default(), key: "key".into() };
+        let lost = machine::FatalError::RecordLost { position: Default::default(), record };
+        let cases = [
+            (FatalError::LogLost { peer: PEER }, "damaged"),
+            (FatalError::Machine(Arc::new(lost)), "damaged"),
+            (FatalError::Log(Arc::new(io::ErrorKind::StorageFull.into())), "member"),
+            (FatalError::Panicked { worker: "kv-apply" }, "member"),
+            (FatalError::split("its peers have continued"), "member"),
+        ];
+        for (error, expected) in cases {
+            let (_, directory) = directory(Log::WithVote, &[]);
+            directory.record_failure(&autopilot("a"), &error);
+            assert_eq!(directory.examine().unwrap().state, State::Member, "no peer has the data");
+            directory.record_failure(&autopilot("abc"), &error);
+            assert_eq!(directory.examine().unwrap().state.name(), expected, "{error}");
+            assert_eq!(is_cured_by_restart(&error), expected == "damaged", "{error}");
+        }
+    }
+}

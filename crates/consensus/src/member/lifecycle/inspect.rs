@@ -1,0 +1,144 @@
+//! Shows the state of a stopped member, and lets the operator take back a fact that its directory records.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::PathBuf;
+
+use kvorum_machine::LogEvidence;
+use kvorum_policy::lifecycle::State;
+use kvorum_types::{ClusterId, MemberId, Position};
+use kvorum_wal::inspect;
+
+use super::files::formats::{
+    FORCED_PEERS, ID, KNOWN_URLS, LIFECYCLE, REMOVED, UNUSABLE, WAL_LOCATION, WITNESS,
+};
+use super::files::{Directory, Found, state_after_failed_start};
+use crate::environment::{StartError, disk_error};
+use crate::membership::autopilot::KnownUrls;
+
+/// What the directory of a stopped member says.
+#[derive(Debug)]
+pub struct Inspection {
+    /// The member's state.
+    pub state: State,
+    /// The id of its cluster, if its log names one.
+    pub cluster: Option<ClusterId>,
+    /// The id in its log, or else the id that its autopilot has drawn.
+    pub member: Option<MemberId>,
+    /// The term of its newest vote.
+    pub voted_term: Option<u64>,
+    /// The last entry of its log.
+    pub last: Option<Position>,
+    /// The last entry that its log records as committed. Later entries may be committed too.
+    pub committed: Option<Position>,
+    /// True if its last start had `--force-new-cluster`.
+    pub had_force_flag: bool,
+    /// The peers that had another history, or were forced, when they last answered.
+    pub split_peers: BTreeSet<MemberId>,
+    /// The small files that cannot be parsed.
+    pub damaged_files: Vec<PathBuf>,
+}
+
+/// A fact in a member's directory that the operator may take back.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Fact {
+    /// A forced member has removed this one.
+    Removal,
+    /// An earlier run with autopilot could not use the data.
+    Damage,
+    /// The last start had `--force-new-cluster`.
+    Force,
+    /// Peers had another history.
+    SplitBrain,
+    /// The cluster has had members at other peer URLs.
+    FormerAddresses,
+    /// The log was last opened in another directory.
+    WalLocation,
+    /// The witness has had a certain holder.
+    Witness,
+}
+
+/// The reason why a fact was not forgotten.
+#[derive(Debug, thiserror::Error)]
+pub enum ForgetError {
+    /// The member's own cluster has removed it.
+    #[error(
+        "this member's own cluster has committed its removal, and never accepts its id again: add it as a new member"
+    )]
+    RemovalIsFinal,
+    /// A file could not be read or changed.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+impl Directory {
+    /// Reads the state and the whole log. Changes nothing.
+    pub fn inspect(&self) -> Result<Inspection, StartError> {
+        let Found { mut state, ids, .. } = self.examine()?;
+        let mut log = None;
+        if ids.is_some() && !matches!(state, State::SettingAside | State::Restoring { .. }) {
+            // A start finds damage in the middle of the log when it opens the log.
+            let synced_index = LogEvidence::read(&*self.disk, &self.member_dir)?.synced_index();
+            match inspect::verify_synced(&*self.disk, &self.wal_dir, synced_index) {
+                Ok(summary) => log = Some(summary),
+                Err(_) if matches!(state, State::Removed { .. }) => {}
+                Err(error) => {
+                    let error = StartError::Log(error);
+                    state = state_after_failed_start(&error).ok_or(error)?;
+                }
+            }
+        }
+        let member = ids.map(|it| it.member).or(self.read(&ID).map_err(disk_error)?.flatten());
+        let record = self.read(&LIFECYCLE).map_err(disk_error)?;
+        let record = record.filter(|record| Some(record.member) == member).unwrap_or_default();
+        Ok(Inspection {
+            state,
+            cluster: ids.map(|it| it.cluster),
+            member,
+            voted_term: log.as_ref().and_then(|log| log.vote).map(|vote| vote.term),
+            last: log.as_ref().and_then(|log| log.last.or(log.purged)),
+            committed: log.and_then(|log| log.committed),
+            had_force_flag: self.had_force_flag().map_err(disk_error)?,
+            split_peers: record.split_peers,
+            damaged_files: self.damaged_files().map_err(disk_error)?,
+        })
+    }
+
+    /// Deletes the record of a fact, and never any data. False if the directory does not have that fact. Durable on return.
+    pub fn forget(&self, fact: Fact) -> Result<bool, ForgetError> {
+        let is_recorded = match fact {
+            Fact::Removal => match self.read(&REMOVED)? {
+                Some(removal) if !removal.by_force => return Err(ForgetError::RemovalIsFinal),
+                removal => removal.is_some(),
+            },
+            Fact::Damage => self.read(&UNUSABLE)?.flatten().is_some(),
+            Fact::Force => self.had_force_flag()?,
+            Fact::SplitBrain => self.has(&LIFECYCLE)?,
+            Fact::FormerAddresses => self.has(&KNOWN_URLS)?,
+            Fact::WalLocation => self.has(&WAL_LOCATION)?,
+            Fact::Witness => self.has(&WITNESS)?,
+        };
+        match fact {
+            _ if !is_recorded => {}
+            Fact::Removal => {
+                // Version 0.4.0 repeats the removal in `unusable`. `removed` goes last, so an interrupted command can be repeated.
+                if self.read(&UNUSABLE)? == Some(None) {
+                    self.remove(&UNUSABLE)?;
+                }
+                self.remove(&FORCED_PEERS)?;
+                self.remove(&REMOVED)?;
+            }
+            Fact::Damage => self.remove(&UNUSABLE)?,
+            Fact::Force => self.record_force_flag(false)?,
+            Fact::SplitBrain => self.remove(&LIFECYCLE)?,
+            Fact::FormerAddresses => {
+                // A forced member must still not call the peers in its flags.
+                let known = self.read(&KNOWN_URLS)?.unwrap_or_default();
+                self.write_or_remove(&KNOWN_URLS, &KnownUrls { urls: Vec::new(), ..known })?;
+            }
+            Fact::WalLocation => self.remove(&WAL_LOCATION)?,
+            Fact::Witness => self.remove(&WITNESS)?,
+        }
+        Ok(is_recorded)
+    }
+}
