@@ -1,5 +1,5 @@
 //! Entry point of the executable `kvorum`: `kvorum [flags]`, `kvorum dev`, `kvorum wal`, `kvorum snapshot`,
-//! `kvorum migrate`, `kvorum replace-etcd`, `kvorum downgrade-layout`.
+//! `kvorum inspect`, `kvorum forget`, `kvorum migrate`, `kvorum replace-etcd`, `kvorum downgrade-layout`.
 //!
 //! | exit code | after |
 //! |---|---|
@@ -25,7 +25,7 @@ use super::process::{
     Failure, Signals, catch_if_init, exit, exit_code, failed, raise_descriptor_limit, removed,
 };
 use super::snapshot::{dump, location, restore, salvage, status};
-use super::{dev, downgrade_layout, drill, replace_etcd, systemd, wal};
+use super::{dev, downgrade_layout, drill, inspect, replace_etcd, systemd, wal};
 use crate::api::relay::Relay;
 use crate::config::{
     Action, Diagnostics, FollowArguments, LocationAction, LogConfig, MemberConfig, SnapshotAction,
@@ -66,6 +66,10 @@ fn run_collected(arguments: Vec<OsString>, environment: Vec<(OsString, OsString)
         Action::Print(text) => {
             out!("{text}");
             ExitCode::SUCCESS
+        }
+        Action::Inspect(settings) => exit_code(inspect::inspect(&settings)),
+        Action::Forget(settings) => {
+            on_runtime(async { Ok(exit_code(inspect::forget(&settings).await)) })
         }
         Action::Wal(command) => wal::run(&command),
         Action::Snapshot(action) => run_snapshot(action),

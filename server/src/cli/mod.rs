@@ -7,6 +7,7 @@ mod dev;
 mod downgrade_layout;
 mod drill;
 pub mod etcdutl;
+mod inspect;
 mod obstacles;
 mod process;
 mod replace_etcd;

@@ -48,6 +48,7 @@ pub(crate) use commands::follow::FollowArguments;
 pub use commands::follow::{
     BackSettings, BackTarget, FollowAction, FollowRequest, SourceSettings, SourceUser,
 };
+pub use commands::inspect::{ForgetSettings, InspectSettings};
 pub(crate) use commands::location::When;
 pub(crate) use commands::migrate::ConvertArguments;
 pub(crate) use commands::parse::{Action, parse_action};

@@ -5,6 +5,7 @@ use std::ffi::OsString;
 use super::dev::{self, DevArguments};
 use super::downgrade_layout::{self, DowngradeLayoutSettings};
 use super::follow::{self, BackSettings, FollowArguments, FollowRequest, Migration};
+use super::inspect::{self, ForgetSettings, InspectSettings};
 use super::migrate::{self, ConvertArguments};
 use super::replace_etcd::{self, ReplaceEtcdSettings};
 use super::serve::{self, Serve};
@@ -29,6 +30,10 @@ pub(crate) enum Action {
     Wal(WalCommand),
     /// Work with a backup.
     Snapshot(SnapshotAction),
+    /// Print the state of a stopped member.
+    Inspect(InspectSettings),
+    /// Make a stopped member forget a fact that it has recorded.
+    Forget(ForgetSettings),
     /// Rewrite a data directory for older versions.
     DowngradeLayout(DowngradeLayoutSettings),
     /// Convert the data of an etcd.
@@ -83,6 +88,8 @@ pub(crate) fn parse_action(
             },
         },
         Some("downgrade-layout") => Action::DowngradeLayout(downgrade_layout::parse(&arguments)?),
+        Some("inspect") => Action::Inspect(inspect::parse_inspect(&arguments)?),
+        Some("forget") => Action::Forget(inspect::parse_forget(&arguments)?),
         Some("replace-etcd") => Action::ReplaceEtcd(Box::new(replace_etcd::parse(arguments)?)),
         Some("wal") => Action::Wal(wal::parse(&arguments)?),
         Some("version") if arguments.len() == 1 => Action::Print(Program::of_process().version()),
@@ -110,6 +117,8 @@ fn usage_of(command: &str) -> Option<&'static str> {
         "migrate" => migrate::USAGE,
         "downgrade-layout" => downgrade_layout::USAGE,
         "replace-etcd" => replace_etcd::USAGE,
+        "inspect" => inspect::INSPECT_USAGE,
+        "forget" => inspect::FORGET_USAGE,
         "wal" => wal::USAGE,
         _ => return None,
     })

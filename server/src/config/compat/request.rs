@@ -10,6 +10,7 @@ use crate::config::commands::downgrade_layout::DowngradeLayoutSettings;
 use crate::config::commands::follow::{
     BackSettings, FollowArguments, FollowRequest, SourceSettings,
 };
+use crate::config::commands::inspect::{ForgetSettings, InspectSettings};
 use crate::config::commands::migrate::ConvertArguments;
 use crate::config::commands::parse::{Action, parse_action};
 use crate::config::commands::replace_etcd::ReplaceEtcdSettings;
@@ -68,6 +69,10 @@ pub enum Command {
     Location(Box<LocationCommand>),
     /// Replace the etcd service of this host, or go back to it.
     ReplaceEtcd(Box<ReplaceEtcdSettings>),
+    /// Print the state of a stopped member.
+    Inspect(InspectSettings),
+    /// Make a stopped member forget a fact that it has recorded.
+    Forget(ForgetSettings),
 }
 
 /// Arguments of `kvorum migrate` with the URLs of a running etcd.
@@ -182,6 +187,8 @@ pub fn read(
         Action::Follower(request) => plain(Command::Follower(request)),
         Action::MigrateBack(settings) => plain(Command::MigrateBack(settings)),
         Action::ReplaceEtcd(settings) => plain(Command::ReplaceEtcd(settings)),
+        Action::Inspect(settings) => plain(Command::Inspect(settings)),
+        Action::Forget(settings) => plain(Command::Forget(settings)),
         Action::Print(text) => plain(Command::Print(text)),
     };
     Ok(Request { command, warnings, notes })

@@ -13,6 +13,12 @@ Usage:
   kvorum dev [--members N] [--address IP:PORT] [--tls]
     Start a throw-away cluster in this process.
 
+  kvorum inspect DATA_DIR
+    Print the ids and the state of a stopped member, and what its next start will do.
+
+  kvorum forget FACT DATA_DIR
+    Make a stopped member forget a fact that it has recorded, such as its removal by a forced member.
+
   kvorum wal dump|verify DIR
     Print or verify the write-ahead log of a stopped member.
 

@@ -12,6 +12,7 @@ mod hashes;
 mod joins;
 mod leaders;
 mod learners;
+mod lifecycle;
 mod moves;
 mod observers;
 pub(crate) mod recovery_reads;

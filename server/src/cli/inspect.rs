@@ -1,0 +1,220 @@
+//! `kvorum inspect` and `kvorum forget`: show the state of a stopped member, and take back a fact that it has recorded.
+
+use std::fmt::Display;
+use std::path::Path;
+use std::sync::Arc;
+
+use kvorum_consensus::{Inspection, last_wal_dir};
+use kvorum_disk::{Disk, LockError, RealDisk};
+use kvorum_etcd_data::database_in;
+use kvorum_policy::lifecycle::{Action, Event, Exit, Flags, ForceFlag, State, decide};
+use kvorum_types::Position;
+use serde_json::{Value, json};
+
+use super::process::Failure;
+use crate::config::{ForgetSettings, InspectSettings};
+use crate::member::dirs::{Dirs, LOCK};
+use crate::member::error::StartError;
+use crate::member::etcd_data;
+use crate::storage::permissions::give_to_owner_of;
+
+/// The first step of the next start, if it has certain flags.
+struct NextStart {
+    /// The flags. Empty for the defaults.
+    flags: &'static str,
+    action: Action,
+}
+
+/// Runs `kvorum inspect`. The report goes to standard output, an error to standard error.
+pub(crate) fn inspect(settings: &InspectSettings) -> Result<(), Failure> {
+    let dirs = find_dirs(&settings.data_dir, settings.wal_dir.as_deref())?;
+    let disk = RealDisk::new();
+    // The lock is released at once, so that reading a long log keeps no member from starting.
+    let lock = dirs.data.join(LOCK);
+    if let Some(Err(held @ LockError::Held { .. })) = lock.exists().then(|| disk.lock(&lock)) {
+        return Err(format!("{held}: for a running member, use `kvorumctl doctor`").into());
+    }
+    let found = dirs.on(Arc::new(disk)).inspect()?;
+    let starts = next_starts(&found);
+    match settings.is_json {
+        true => outln!("{}", as_json(&found, &dirs.wal, &starts)),
+        false => out!("{}", as_text(&found, &dirs.wal, &starts)),
+    }
+    Ok(())
+}
+
+/// Runs `kvorum forget`.
+pub(crate) async fn forget(settings: &ForgetSettings) -> Result<(), Failure> {
+    let ForgetSettings { data_dir, fact, name } = settings;
+    // The log is not touched, and the recorded directory may be that of the running original of a copy.
+    let dirs = find_dirs(data_dir, Some(&data_dir.join("member/wal")))?;
+    if !dirs.member.is_dir() {
+        return Err(format!("{} has no member", data_dir.display()).into());
+    }
+    let disk = Arc::new(RealDisk::new());
+    let _locks = dirs.lock(&*disk).await.map_err(|error| match error {
+        StartError::Locked(LockError::Held { .. }) => format!("{error}: stop the member first"),
+        other => other.to_string(),
+    })?;
+    let was_recorded = dirs.on(disk).forget(*fact)?;
+    // A file of root would keep the owner of the directory from starting the member.
+    let _ = give_to_owner_of(&dirs.data, &dirs.member);
+    match was_recorded {
+        true => outln!("forgot `{name}`: `kvorum inspect` shows what the next start will do"),
+        false => outln!("{} has no record of `{name}`: nothing was changed", data_dir.display()),
+    }
+    Ok(())
+}
+
+/// The directories of a member. Refuses the paths that would wrongly look like an empty member.
+fn find_dirs(data_dir: &Path, wal_dir: Option<&Path>) -> Result<Dirs, Failure> {
+    let disk = RealDisk::new();
+    let path = data_dir.display();
+    let names = disk.list(data_dir).map_err(|error| format!("cannot read {path}: {error}"))?;
+    let has = |wanted: &str| names.iter().any(|name| name == wanted);
+    if !has("member") && ["wal", "state", "identity"].into_iter().any(has) {
+        return Err(format!("{path} is a part of a member: name the path of its --data-dir").into());
+    }
+    etcd_data::refuse_unfinished(&disk, data_dir)?;
+    if database_in(&disk, data_dir)?.is_some() {
+        return Err(format!("{path} has the data of an etcd: see `kvorum migrate --help`").into());
+    }
+    let recorded = last_wal_dir(&disk, &data_dir.join("member"))?;
+    Ok(Dirs::at(data_dir, Some(wal_dir.unwrap_or(&recorded))))
+}
+
+/// The start with the default flags, and with each flag that makes a difference. These are the real decisions of a start.
+fn next_starts(found: &Inspection) -> Vec<NextStart> {
+    let plain = Flags { is_new_cluster: true, lists_peers: true, ..Flags::default() };
+    let autopilot = Flags { has_autopilot: true, ..plain };
+    let force = if found.had_force_flag { ForceFlag::Repeated } else { ForceFlag::New };
+    let action = |flags: Flags| decide(&found.state, &flags, Event::Start);
+    let forced = Flags { force, ..plain };
+    let mut starts = vec![NextStart { flags: "", action: action(plain) }];
+    for (name, flags) in [
+        ("--initial-cluster-state existing", Flags { is_new_cluster: false, ..plain }),
+        ("--autopilot", autopilot),
+        ("--force-new-cluster", forced),
+    ] {
+        if action(flags) != action(plain) {
+            starts.push(NextStart { flags: name, action: action(flags) });
+        }
+    }
+    let both = action(Flags { force, ..autopilot });
+    if action(forced) == Action::Force && both != Action::Force {
+        starts.push(NextStart { flags: "--autopilot --force-new-cluster", action: both });
+    }
+    starts
+}
+
+/// A stable word for scripts, and a sentence for people.
+fn describe(action: &Action, state: &State) -> (&'static str, &'static str) {
+    match (action, state) {
+        (Action::FinishSettingAside, _) => (
+            "finish-setting-aside",
+            "finishes moving the old data aside, and continues as an empty member",
+        ),
+        (Action::DiscardRestore, _) => {
+            ("discard-restore", "deletes the unfinished restore, and continues as an empty member")
+        }
+        (Action::Bootstrap, _) => (
+            "bootstrap",
+            "bootstraps the cluster of --initial-cluster, unless a peer knows of an earlier start",
+        ),
+        (Action::AskForMemberList, _) => {
+            ("join", "looks for itself in the member list of its peers, and joins them")
+        }
+        (Action::AskForId, State::Outdated { .. }) => (
+            "rejoin",
+            "joins under a new id and sets its data aside; if no leader lists it, it asks about its disk again",
+        ),
+        (Action::AskForId, state) if state.problem().is_some() => (
+            "rejoin",
+            "waits until a leader has listed a new id for it, and then sets its data aside",
+        ),
+        (Action::AskForId, _) => (
+            "search",
+            "joins its cluster, or bootstraps or restores one if all initial members are empty",
+        ),
+        (Action::Force, _) => {
+            ("force", "removes all other members, and continues alone with the data that it has")
+        }
+        (Action::Open, State::Outdated { .. }) => (
+            "open",
+            "asks all voters, and exits if one has what this disk lacks; it votes if none has",
+        ),
+        (Action::Open, state) if state.is_without_data() => (
+            "open",
+            "keeps its id, and votes once a majority has recorded its first start; it exits if they refuse the id",
+        ),
+        (Action::Open, _) => (
+            "open",
+            "opens its data, and votes unless a peer has seen a newer disk or another history",
+        ),
+        (Action::Exit(Exit::Removed { by_force: true }), _) => (
+            "exit",
+            "exits; to use the data again, stop the forced cluster and run `kvorum forget removal`",
+        ),
+        (Action::Exit(Exit::Removed { .. }), _) => {
+            ("exit", "exits; add the machine as a new member, with an empty data directory")
+        }
+        (_, _) => (
+            "exit",
+            "exits; replace the member, or save what is left with `kvorum snapshot salvage`",
+        ),
+    }
+}
+
+fn as_text(found: &Inspection, wal_dir: &Path, starts: &[NextStart]) -> String {
+    let mut text = String::new();
+    let mut line = |label: &str, value: Option<String>| {
+        text += &format!("{label:<12} {}\n", value.as_deref().unwrap_or("none"));
+    };
+    let entry = |at: Position| format!("index {}, term {}", at.index, at.term);
+    let problem = found.state.problem().map(|problem| format!(": {problem}"));
+    line("state", Some(format!("{}{}", found.state.name(), problem.unwrap_or_default())));
+    line("cluster", found.cluster.map(|id| id.to_string()));
+    line("member", found.member.map(|id| id.to_string()));
+    line("log", Some(wal_dir.display().to_string()));
+    line("last vote", found.voted_term.map(|term| format!("term {term}")));
+    line("last entry", found.last.map(entry));
+    line("committed", found.committed.map(entry));
+    for peer in &found.split_peers {
+        line("split brain", Some(format!("member {peer} had another history, or was forced")));
+    }
+    for path in &found.damaged_files {
+        line("damaged", Some(path.display().to_string()));
+    }
+    for NextStart { flags, action } in starts {
+        let (_, sentence) = describe(action, &found.state);
+        match flags.is_empty() {
+            true => line("next start", Some(sentence.to_owned())),
+            false => line("", Some(format!("with {flags}: {sentence}"))),
+        }
+    }
+    text
+}
+
+fn as_json(found: &Inspection, wal_dir: &Path, starts: &[NextStart]) -> Value {
+    fn texts(values: impl IntoIterator<Item = impl Display>) -> Vec<String> {
+        values.into_iter().map(|value| value.to_string()).collect()
+    }
+    let entry = |at: Position| json!({ "term": at.term, "index": at.index });
+    let start = |NextStart { flags, action }: &NextStart| {
+        let (name, text) = describe(action, &found.state);
+        json!({ "flags": flags, "action": name, "text": text })
+    };
+    json!({
+        "state": found.state.name(),
+        "reason": found.state.problem(),
+        "cluster_id": found.cluster.map(|id| id.to_string()),
+        "member_id": found.member.map(|id| id.to_string()),
+        "wal_dir": wal_dir.display().to_string(),
+        "voted_term": found.voted_term,
+        "last_entry": found.last.map(entry),
+        "committed_entry": found.committed.map(entry),
+        "split_peers": texts(&found.split_peers),
+        "damaged_files": texts(found.damaged_files.iter().map(|path| path.display())),
+        "next_start": starts.iter().map(start).collect::<Vec<_>>(),
+    })
+}
