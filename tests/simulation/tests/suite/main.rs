@@ -3,6 +3,7 @@
 mod backups;
 mod calm;
 mod faults;
+mod lifecycle;
 mod migration;
 mod patches;
 mod scaling;
