@@ -7,6 +7,7 @@ mod autopilot;
 mod layouts;
 mod levels;
 mod pauses;
+mod states;
 mod versions;
 mod witness;
 

@@ -72,6 +72,16 @@ impl Versions {
         self.choose(member, version);
     }
 
+    /// The state of a stopped member, as the current version reads it.
+    pub fn state_of(&self, cluster: &Cluster, member: usize) -> String {
+        let mut command = Command::new(&self.new);
+        let output = command.args(["inspect", "-w", "json"]).arg(cluster.data_dir(member)).output();
+        let output = output.expect("the current version starts");
+        assert!(output.status.success(), "{output:?}");
+        let report: serde_json::Value = serde_json::from_slice(&output.stdout).expect("it is JSON");
+        report["state"].as_str().expect("it has a state").to_owned()
+    }
+
     /// Chooses the version for a member's next start.
     pub fn choose(&self, member: usize, version: Version) {
         let link = self.members.join(format!("m{member}"));

@@ -1,0 +1,168 @@
+//! A member changes its version in each state in which it can keep running, and then finds its cluster.
+
+use std::fs;
+
+use kvorum_testkit::{Cluster, ClusterBuilder, eventually};
+
+use super::versions::{Version, Versions};
+use crate::cluster::autopilot::{wait_for_page, wait_for_readyz};
+
+/// The texts in `/readyz` of a member that waits before it has opened its log, and after.
+const SEARCHING: &str = "waits to join";
+const OPEN: &str = "linearizable_read";
+
+/// The versions of member 0, which begins with that of its peers.
+const WAYS: [[Version; 3]; 2] =
+    [[Version::Old, Version::New, Version::Old], [Version::New, Version::Old, Version::New]];
+
+/// A state of member 0, and how it gets there.
+struct Case {
+    state: &'static str,
+    has_autopilot: bool,
+    /// True if the cluster has run, and has a key.
+    has_key: bool,
+    /// Changes the stopped member.
+    prepare: fn(&mut Cluster),
+    /// The text in `/readyz` once it waits.
+    page: &'static str,
+}
+
+fn write(cluster: &Cluster, name: &str, text: &str) {
+    fs::create_dir_all(cluster.data_dir(0).join("member")).unwrap();
+    fs::write(cluster.data_dir(0).join("member").join(name), text).unwrap();
+}
+
+fn builder(has_autopilot: bool) -> ClusterBuilder {
+    let builder = Cluster::of(3).as_processes();
+    if has_autopilot { builder.autopilot() } else { builder }
+}
+
+async fn start_with_key(has_autopilot: bool) -> Cluster {
+    let cluster = builder(has_autopilot).start().await;
+    eventually("a put", async || cluster.endpoint(0).put("key", "value").await).await;
+    cluster.wait_synced().await;
+    cluster
+}
+
+async fn assert_has_key(cluster: &Cluster, member: usize) {
+    let value = eventually("a get", async || cluster.endpoint(member).get("key").await).await;
+    assert_eq!(value.as_deref(), Some("value"));
+}
+
+impl Case {
+    async fn run(&self, versions: &Versions, way: [Version; 3]) {
+        (0..3).for_each(|member| versions.choose(member, way[0]));
+        let mut cluster = match self.has_key {
+            true => start_with_key(self.has_autopilot).await,
+            false => builder(self.has_autopilot).prepare(),
+        };
+        (0..3).filter(|_| self.has_key).for_each(|member| cluster.kill(member));
+        (self.prepare)(&mut cluster);
+        for version in way {
+            versions.choose(0, version);
+            cluster.launch(0).await;
+            wait_for_page(&cluster, 0, "/readyz?verbose", self.page).await;
+            cluster.kill(0);
+            assert_eq!(versions.state_of(&cluster, 0), self.state, "after {version:?} of {way:?}");
+        }
+        versions.choose(0, way[1]);
+        for member in 0..3 {
+            cluster.launch(member).await;
+        }
+        wait_for_readyz(&cluster, 0).await;
+        if self.has_key {
+            assert_has_key(&cluster, 0).await;
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the released version: make upgrade"]
+async fn a_member_that_waits_keeps_its_state_in_either_version() {
+    let versions = Versions::new();
+    if !versions.old_has_witness() {
+        return eprintln!("skipped: the release lacks some of the states");
+    }
+    let member =
+        Case { state: "member", has_autopilot: false, has_key: true, prepare: |_| (), page: OPEN };
+    let searching = Case { has_autopilot: true, page: SEARCHING, ..member };
+    let cases = [
+        Case { state: "bootstrapping", has_key: false, ..member },
+        Case { state: "empty", has_key: false, ..searching },
+        Case { state: "empty", prepare: |it| it.wipe(0), ..searching },
+        Case { state: "outdated", prepare: |it| write(it, "outdated", "vote 999\n"), ..member },
+        Case {
+            state: "damaged",
+            prepare: |it| write(it, "unusable", "a lost record"),
+            ..searching
+        },
+        Case {
+            state: "removed",
+            prepare: |it| write(it, "removed", "member 1 was removed from cluster 1 by force\n"),
+            ..searching
+        },
+        member,
+    ];
+    for case in cases {
+        for way in WAYS {
+            case.run(&versions, way).await;
+        }
+    }
+}
+
+/// With autopilot the flag counts once, whichever version has carried the force out.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the released version: make upgrade"]
+async fn a_forced_member_forces_once_in_either_version() {
+    let versions = Versions::new();
+    if !versions.old_has_witness() {
+        return eprintln!("skipped: the release records no force");
+    }
+    for way in WAYS {
+        (0..3).for_each(|member| versions.choose(member, way[0]));
+        let mut cluster = start_with_key(true).await;
+        cluster.kill(0);
+        cluster.wipe(1);
+        cluster.wipe(2);
+        cluster.launch_with(0, &["--force-new-cluster"]);
+        wait_for_readyz(&cluster, 0).await;
+        for member in 1..3 {
+            cluster.launch(member).await;
+            wait_for_readyz(&cluster, member).await;
+        }
+        let id = cluster.id(1).await;
+        for version in &way[1..] {
+            cluster.kill(0);
+            assert_eq!(versions.state_of(&cluster, 0), "forced");
+            versions.choose(0, *version);
+            cluster.launch_with(0, &["--force-new-cluster"]);
+            assert_has_key(&cluster, 0).await;
+            let members = eventually("a list", async || cluster.endpoint(0).member_list().await);
+            assert!(members.await.iter().any(|member| member.id == id), "{version:?} of {way:?}");
+        }
+    }
+}
+
+/// The release does not know the file `lifecycle`, and must start beside it.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the released version: make upgrade"]
+async fn a_member_that_remembers_a_split_brain_is_rolled_back() {
+    let versions = Versions::new();
+    if !versions.old_has_witness() {
+        return eprintln!("skipped: the release compares no histories");
+    }
+    (0..3).for_each(|member| versions.choose(member, Version::New));
+    let mut cluster = start_with_key(false).await;
+    cluster.kill(0);
+    cluster.launch_with(0, &["--force-new-cluster"]);
+    let record = cluster.data_dir(1).join("member/lifecycle");
+    let saved = eventually("the record", async || fs::read(&record)).await;
+    cluster.kill(0);
+    for version in [Version::Old, Version::New] {
+        cluster.kill(1);
+        versions.choose(1, version);
+        cluster.launch(1).await;
+        assert_has_key(&cluster, 1).await;
+        assert_eq!(fs::read(&record).unwrap(), saved);
+    }
+}
