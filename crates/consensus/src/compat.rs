@@ -5,15 +5,19 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use kvorum_disk::Disk;
-use kvorum_machine::Defragmenter;
+use kvorum_machine::{Defragmenter, PartialReply, Reply};
 use kvorum_pool::BufferPool;
+use kvorum_proto::entry::CommandKind;
 use kvorum_types::MemberId;
 
 use crate::member::Member;
 use crate::storage::{ApplyStats, BackupOptions, MinRate};
-use crate::writes::{ForwardCheck, RefusedCommands};
-use crate::{Clock, Environment, MemberSetup, Notifier, Settings, StartError, Worker, Workers};
+use crate::writes::{ForwardCheck, MilestoneRecorder, RefusedCommands, Sender, complete};
+use crate::{
+    Clock, Environment, MemberSetup, Notifier, ProposeError, Settings, StartError, Worker, Workers,
+};
 
 /// The former name of [`ForwardCheck`].
 #[deprecated(note = "use `ForwardCheck`")]
@@ -98,6 +102,41 @@ impl<E: Environment> Member<E> {
             clock,
         })
         .await
+    }
+
+    /// [`Member::propose_command`] with the whole reply.
+    #[deprecated(note = "use `propose_command`")]
+    pub async fn propose_for(
+        &self,
+        sender: Sender,
+        kind: CommandKind,
+        request: Bytes,
+    ) -> Result<Reply, ProposeError> {
+        complete(self.propose_command(sender, kind, request, None).await?)
+    }
+
+    /// [`Member::propose_command`] with milestones and the whole reply.
+    #[deprecated(note = "use `propose_command`")]
+    pub async fn propose_traced(
+        &self,
+        sender: Sender,
+        kind: CommandKind,
+        request: Bytes,
+        milestones: Arc<MilestoneRecorder>,
+    ) -> Result<Reply, ProposeError> {
+        complete(self.propose_command(sender, kind, request, Some(milestones)).await?)
+    }
+
+    /// The former name of [`Member::propose_command`].
+    #[deprecated(note = "use `propose_command`")]
+    pub async fn propose_deferred(
+        &self,
+        sender: Sender,
+        kind: CommandKind,
+        request: Bytes,
+        milestones: Option<Arc<MilestoneRecorder>>,
+    ) -> Result<PartialReply, ProposeError> {
+        self.propose_command(sender, kind, request, milestones).await
     }
 
     /// Takes a read barrier, and ignores its failure.

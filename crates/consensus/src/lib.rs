@@ -27,7 +27,8 @@
 //!
 //! # A write
 //!
-//! 1. [`Member::propose_for`] queues the request. A full queue refuses it at once ([`Limits`]).
+//! 1. The server's `Context::propose` calls [`Member::propose_command`]. That checks the disk space, raises the cluster
+//!    version if the command needs it, and queues the request. A full queue refuses it at once ([`Limits`]).
 //! 2. The proposer task encodes the waiting requests as one **batch**. No timer delays it. A follower forwards the
 //!    batch to the leader, and names the leader's term.
 //! 3. The leader merges the waiting batches into one entry, reserves log space for it, and hands it to openraft.

@@ -5,12 +5,15 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvorum_machine::{self as machine, MachineReader, PartialReply, Reply};
+use kvorum_machine::{
+    self as machine, CommandError, MachineReader, PartialReply, Reply, cluster_version,
+};
 use kvorum_policy::witness::WITNESS;
-use kvorum_proto::entry::CommandKind;
+use kvorum_proto::entry::{CommandKind, RaiseLevel};
 use kvorum_proto::peer::{DiscoverReply, JoinReply, Newcomer, WitnessState};
 use kvorum_types::{Incarnation, LeaseId, MemberId};
 use kvorum_wal::WalStats;
+use prost::Message;
 use tokio::sync::watch;
 
 use super::components::Components;
@@ -26,7 +29,7 @@ use crate::peers::messages::SnapshotTraffic;
 use crate::raft::{Leadership, Status};
 use crate::reads::Freshness;
 use crate::storage::{ApplyStats, Backup, BackupError, BackupOptions, Repairs, backup};
-use crate::writes::{ForwardCheck, MilestoneRecorder, Sender};
+use crate::writes::{ForwardCheck, MilestoneRecorder, Sender, complete};
 
 /// A member of the Raft group. Clones are handles to the same member.
 pub struct Member<E: Environment> {
@@ -51,43 +54,42 @@ impl<E: Environment> Member<E> {
         Ok((Member { inner, defragmenter: OnceLock::new() }, workers))
     }
 
-    /// Proposes one command of the member's own and waits for its outcome. It needs no permission: requests of clients go
-    /// through [`Member::propose_for`]. May be called on any runtime.
-    pub async fn propose(&self, kind: CommandKind, request: Bytes) -> Result<Reply, ProposeError> {
-        self.propose_for(Sender::Member, kind, request).await
-    }
-
-    /// Proposes one command for its sender and waits for its outcome. May be called on any runtime.
-    pub async fn propose_for(
-        &self,
-        sender: Sender,
-        kind: CommandKind,
-        request: Bytes,
-    ) -> Result<Reply, ProposeError> {
-        complete(self.propose_deferred(sender, kind, request, None).await?)
-    }
-
-    /// Proposes a command as [`Member::propose_for`] does, and records when it reaches each stage.
-    pub async fn propose_traced(
-        &self,
-        sender: Sender,
-        kind: CommandKind,
-        request: Bytes,
-        milestones: Arc<MilestoneRecorder>,
-    ) -> Result<Reply, ProposeError> {
-        complete(self.propose_deferred(sender, kind, request, Some(milestones)).await?)
-    }
-
-    /// Proposes a command as [`Member::propose_for`] does, and leaves it to the caller to read the values of the reply.
-    pub async fn propose_deferred(
+    /// Proposes a command for `sender`, and waits until it is applied here or refused. Every write of a client enters
+    /// here. May be called on any runtime.
+    ///
+    /// The caller reads the values of the reply, because they may be large. `milestones` records when the command
+    /// reaches each stage, for a trace.
+    pub async fn propose_command(
         &self,
         sender: Sender,
         kind: CommandKind,
         request: Bytes,
         milestones: Option<Arc<MilestoneRecorder>>,
     ) -> Result<PartialReply, ProposeError> {
-        let _admitted = self.inner.writer.admit(kind, &request)?;
-        self.inner.writer.propose(sender, kind, request, milestones).await
+        let writer = &self.inner.writer;
+        // The disk space that the command needs counts as used until its outcome is known.
+        let _admitted = writer.admit(kind, &request)?;
+
+        // A raise never goes to the log unchecked, because every member must support the new version.
+        if kind == CommandKind::RaiseLevel {
+            let requested = RaiseLevel::decode(request).map_err(|_| CommandError::Malformed)?;
+            writer.raise_version(requested.level).await?;
+            return Ok(Reply::LevelRaised.into());
+        }
+        // Older releases cannot apply newer kinds of commands, so the cluster version is raised first.
+        let version = cluster_version::of_command(kind);
+        if version > 0 {
+            writer.raise_version(version).await?;
+        }
+
+        // The proposer task takes the command from the queue to the log, and the applier answers.
+        writer.proposals.enqueue(sender, kind, request, milestones).await
+    }
+
+    /// Proposes a command of the member's own, which needs no permission, and returns its whole reply. May be called on
+    /// any runtime.
+    pub async fn propose(&self, kind: CommandKind, request: Bytes) -> Result<Reply, ProposeError> {
+        complete(self.propose_command(Sender::Member, kind, request, None).await?)
     }
 
     /// Appends an encoded entry to the log of this leader. Its commands are applied together: no other command comes
@@ -496,9 +498,4 @@ impl<E: Environment> Member<E> {
         let stop = self.inner.raft.stop.clone();
         async move { stop.wait_for_fatal().await }
     }
-}
-
-/// Reads the values of a reply. The command has been applied, so a failure must not look like a refusal.
-fn complete(reply: PartialReply) -> Result<Reply, ProposeError> {
-    reply.complete().map_err(|_| ProposeError::Timeout)
 }

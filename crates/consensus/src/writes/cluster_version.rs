@@ -1,16 +1,11 @@
 //! Raises the cluster version before a command that needs it is proposed: see `peers::versions`.
 
-use std::sync::Arc;
-
-use bytes::Bytes;
+use kvorum_machine::CommandError;
 use kvorum_machine::cluster_version::{self, CLUSTER_VERSION_MAX};
-use kvorum_machine::{CommandError, Reply};
-use kvorum_proto::entry::{CommandKind, RaiseLevel};
+use kvorum_proto::entry::RaiseLevel;
 use prost::Message;
 
 use super::Writer;
-use super::milestones::MilestoneRecorder;
-use super::proposals::{Answer, Sender};
 use crate::environment::{Environment, ProposeError};
 
 /// Maximum age, in election timeouts, of an announcement that counts for raising the cluster version. A member that
@@ -18,26 +13,6 @@ use crate::environment::{Environment, ProposeError};
 const ANNOUNCEMENT_AGE_MAX: u32 = 3;
 
 impl<E: Environment> Writer<E> {
-    /// Proposes a command, and first raises the cluster version if the command needs it.
-    pub(crate) async fn propose(
-        &self,
-        sender: Sender,
-        kind: CommandKind,
-        request: Bytes,
-        milestones: Option<Arc<MilestoneRecorder>>,
-    ) -> Answer {
-        if kind == CommandKind::RaiseLevel {
-            let requested = RaiseLevel::decode(request).map_err(|_| CommandError::Malformed)?;
-            self.raise_version(requested.level).await?;
-            return Ok(Reply::LevelRaised.into());
-        }
-        let version = cluster_version::of_command(kind);
-        if version > 0 {
-            self.raise_version(version).await?;
-        }
-        self.proposals.propose(sender, kind, request, milestones).await
-    }
-
     /// Raises the cluster version to `version` if it is lower. Must precede the proposal of a command that needs it.
     pub(crate) async fn raise_version(&self, version: u32) -> Result<(), ProposeError> {
         if version > self.raft.reader.cluster_version() {
@@ -64,7 +39,7 @@ impl<E: Environment> Writer<E> {
             );
             let first_version = cluster_version::first_version(version).to_owned();
             let request = RaiseLevel { level: version, first_version }.encode_to_vec();
-            self.proposals.propose_raise(request.into()).await?;
+            self.proposals.enqueue_raise(request.into()).await?;
         }
         // Also needed if another member has raised the version: the queue starts at 0 in every run.
         self.proposals.allow(version);

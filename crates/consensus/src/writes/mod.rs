@@ -19,8 +19,8 @@ use crate::reads::Reads;
 use crate::storage::Budget;
 
 pub use self::milestones::{MilestoneRecorder, Milestones};
-pub(crate) use self::proposals::Proposals;
 pub use self::proposals::{BatchName, ForwardCheck, RefusedCommands, Sender, encode_entry};
+pub(crate) use self::proposals::{Proposals, complete};
 
 /// Admits writes, and takes them to the log: this member's or the leader's.
 pub(crate) struct Writer<E: Environment> {

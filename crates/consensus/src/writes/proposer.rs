@@ -38,9 +38,9 @@ impl<E: Environment> Writer<E> {
                 let Some(next) = self.proposals.next_entry(leader.term, as_leader) else { break };
                 if as_leader {
                     // A leader proposes inline, to keep entries in order. A follower spawns, so that round trips overlap.
-                    self.propose_here(&marker, leader.term, next).await;
+                    self.hand_to_raft(&marker, leader.term, next).await;
                 } else {
-                    E::spawn(self.clone().propose_there(leader, next));
+                    E::spawn(self.clone().forward_to_leader(leader, next));
                 }
             }
             if self.raft.voted_leader().is_none() {
@@ -66,8 +66,8 @@ impl<E: Environment> Writer<E> {
         }
     }
 
-    /// Proposes an entry to Raft, as the leader.
-    async fn propose_here(&self, marker: &TimeMarker, term: u64, next: NextEntry) {
+    /// Hands an entry to Raft, as the leader.
+    async fn hand_to_raft(&self, marker: &TimeMarker, term: u64, next: NextEntry) {
         let slot = Arc::new(Slot::take(self.proposals.clone(), next.entry.len()));
         let ticket = Arc::new(Ticket::new(self.proposals.clone(), next.parts, &slot));
         let (entry, marked_by) = match self.time_mark(marker, term) {
@@ -102,7 +102,7 @@ impl<E: Environment> Writer<E> {
     }
 
     /// Forwards a batch to the leader, and records whether it was appended, refused, not appended, or may be either.
-    async fn propose_there(self: Arc<Self>, leader: VotedLeader, next: NextEntry) {
+    async fn forward_to_leader(self: Arc<Self>, leader: VotedLeader, next: NextEntry) {
         let Some(sequence) = next.parts.own.first().copied() else { return };
         let proposals = &self.proposals;
         let request = peer::ForwardRequest { entry: next.entry, term: leader.term };

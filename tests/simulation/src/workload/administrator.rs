@@ -141,7 +141,13 @@ impl<E: Environment> Served for WithUsers<E> {
             matches!(kind, CommandKind::Compaction | CommandKind::Quota | CommandKind::Auth);
         let name = Arc::from(if needs_root { ROOT } else { USER });
         let auth_revision = self.0.reader().auth().state().revision();
-        self.0.propose_for(Sender::User { name, auth_revision }, kind, request).boxed()
+        let sender = Sender::User { name, auth_revision };
+        async move {
+            let reply = self.0.propose_command(sender, kind, request, None).await?;
+            // The command has been applied, so a failed read must not look like a refusal.
+            reply.complete().map_err(|_| ProposeError::Timeout)
+        }
+        .boxed()
     }
 
     fn read_barrier(&self) -> BoxFuture<'_, Result<(), ReadBarrierError>> {

@@ -77,7 +77,7 @@ impl Proposals {
     }
 
     /// Queues a request and waits for its outcome.
-    pub(crate) async fn propose(
+    pub(crate) async fn enqueue(
         &self,
         sender: Sender,
         kind: CommandKind,
@@ -89,12 +89,12 @@ impl Proposals {
             queue.push(request)
         };
         self.assert_allowed(kind);
-        self.enqueue(sender, kind, request, push).await
+        self.push_and_wait(sender, kind, request, push).await
     }
 
-    /// Proposes to raise the cluster version. The caller has checked that every member understands the new one.
-    pub(crate) async fn propose_raise(&self, request: Bytes) -> Answer {
-        self.enqueue(Sender::Member, CommandKind::RaiseLevel, request, Queue::push).await
+    /// Queues a raise of the cluster version. The caller has checked that every member understands the new one.
+    pub(crate) async fn enqueue_raise(&self, request: Bytes) -> Answer {
+        self.push_and_wait(Sender::Member, CommandKind::RaiseLevel, request, Queue::push).await
     }
 
     /// Accepts commands up to this cluster version from now on, because the cluster has reached it.
@@ -114,7 +114,7 @@ impl Proposals {
         let push =
             |queue: &mut Queue, request| queue.push_leaders(LeadersRequest { term, request });
         self.assert_allowed(kind);
-        self.enqueue(Sender::Member, kind, request, push).await
+        self.push_and_wait(Sender::Member, kind, request, push).await
     }
 
     fn assert_allowed(&self, kind: CommandKind) {
@@ -137,7 +137,7 @@ impl Proposals {
         result
     }
 
-    async fn enqueue(
+    async fn push_and_wait(
         &self,
         sender: Sender,
         kind: CommandKind,

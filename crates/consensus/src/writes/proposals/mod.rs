@@ -28,7 +28,7 @@ use crate::environment::MESSAGE_BYTES_MAX;
 pub use self::batcher::{ForwardCheck, RefusedCommands};
 pub(crate) use self::batcher::{NextEntry, Proposals};
 pub use self::encode::{BatchName, encode_entry};
-pub(crate) use self::pending::Answer;
+pub(crate) use self::pending::complete;
 pub use self::sender::Sender;
 pub(crate) use self::slot::Slot;
 

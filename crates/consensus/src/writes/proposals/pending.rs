@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvorum_machine::PartialReply;
+use kvorum_machine::{PartialReply, Reply};
 use kvorum_proto::entry::CommandKind;
 use kvorum_types::Position;
 use tokio::sync::oneshot;
@@ -93,4 +93,9 @@ impl Answers {
             let _ = sender.send(answer);
         }
     }
+}
+
+/// Reads the values of a reply. The command has been applied, so a failure must not look like a refusal.
+pub(crate) fn complete(reply: PartialReply) -> Result<Reply, ProposeError> {
+    reply.complete().map_err(|_| ProposeError::Timeout)
 }

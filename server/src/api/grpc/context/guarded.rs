@@ -107,7 +107,7 @@ impl Context {
         let _pending = metrics.events.propose();
         let _write = self.resources.busy_poll.as_ref().map(|polling| polling.begin_write(since));
         let outcome = match tracer.as_ref().and_then(|_| traces::current()) {
-            None => self.member.0.propose_deferred(permit.sender(), kind, request, None).await,
+            None => self.member.0.propose_command(permit.sender(), kind, request, None).await,
             // Boxed, to keep the tasks of other writes small.
             Some(trace) => Box::pin(self.propose_traced(&trace, permit, kind, request)).await,
         };
@@ -135,7 +135,7 @@ impl Context {
         let milestones = Arc::<MilestoneRecorder>::default();
         let member = &self.member.0;
         let outcome =
-            member.propose_deferred(permit.sender(), kind, request, Some(milestones.clone())).await;
+            member.propose_command(permit.sender(), kind, request, Some(milestones.clone())).await;
         trace.add_write(began, milestones.read());
         outcome
     }
