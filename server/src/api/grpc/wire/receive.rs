@@ -6,7 +6,7 @@
 use std::future::poll_fn;
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use http::HeaderMap;
 use http_body::Body;
 use tokio::time::timeout;
@@ -46,10 +46,11 @@ async fn receive(
     account: &Account,
 ) -> Result<Bytes, CallError> {
     let first = poll_fn(|cx| poll_data(&mut body, account, cx)).await?;
-    let first = first.ok_or(MessageError::Missing)?;
+    let mut first = first.ok_or(MessageError::Missing)?;
     let is_short = first.len() <= COVERED_BYTES && first.first() != Some(&COMPRESSED);
     let message = if is_short && prefix.announced_end(&first)? == Some(first.len()) {
-        first.slice(PREFIX_BYTES..)
+        first.advance(PREFIX_BYTES);
+        first
     } else {
         // Boxed, because it would make every call's task larger.
         Box::pin(join(first, &mut body, prefix, account)).await?
