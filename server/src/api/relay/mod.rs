@@ -1,6 +1,6 @@
 //! The state of a member that passes requests on to an etcd, its **upstream**, during a live migration.
 //!
-//! `migration` drives the migration and sets the upstream. `grpc/context/relayed.rs` passes the requests on. Both go by the
+//! `migration` drives the migration and sets the upstream. `grpc/dispatch/migration.rs` routes the requests. Both go by the
 //! replicated [`Phase`], so all members agree on which side takes writes.
 
 mod accounts;

@@ -12,7 +12,7 @@ use super::reads::Reads;
 use crate::api::errors::CallError;
 use crate::api::grpc::context::{Context, Permit, Permitted};
 use crate::api::grpc::wire::decode::decode;
-use crate::limits::memory::{Account, Charge};
+use crate::limits::memory::Account;
 use crate::net::caller::Caller;
 
 /// A call with one request message, which its client may send.
@@ -28,8 +28,6 @@ pub(crate) struct Call<'a> {
     pub(crate) permit: Permit,
     /// Set if the response must say that it may be stale.
     pub(crate) may_be_stale: &'a AtomicBool,
-    /// The memory of the decoded request, where that is much more than `encoded`.
-    pub(crate) _decoded: Option<Charge>,
 }
 
 impl<'a> Call<'a> {

@@ -4,9 +4,8 @@ use std::sync::Arc;
 use std::time::{Instant, SystemTime};
 
 use bytes::Bytes;
-use kvorum_auth::AuthError;
 use kvorum_consensus::{MilestoneRecorder, ProposeError};
-use kvorum_machine::{CommandError, PartialReply, Reply};
+use kvorum_machine::{CommandError, PartialReply};
 use kvorum_mvcc::View;
 use kvorum_proto::entry::CommandKind;
 use kvorum_proto::errors::EtcdError;
@@ -16,6 +15,7 @@ use super::shared::Context;
 use crate::api::components::Telemetry;
 use crate::api::errors::CallError;
 use crate::limits::alerts::Limit;
+use crate::limits::fairness::Client;
 use crate::telemetry::traces::{self, Trace};
 
 /// The most attempts to propose a command, if the auth state changes each time before it is applied.
@@ -33,110 +33,89 @@ impl Context {
         Ok(view)
     }
 
-    /// Proposes a request whose reply has few values or none.
+    /// Proposes a request to this cluster's log, encoded as the client sent it, and waits for its outcome. Every command
+    /// of a call goes through here.
+    ///
+    /// The request first waits for the turn of `client`; an administrative command names none, so that it passes a queue
+    /// of writes. The reply of a put, a delete or a transaction lacks its values, which the caller reads.
     pub(crate) async fn propose(
         &self,
         permit: &Permit,
+        client: Option<&Client>,
         kind: CommandKind,
-        request: Bytes,
-    ) -> Result<Reply, CallError> {
-        let PartialReply { reply, reads } = self.propose_deferred(permit, kind, request).await?;
-        let Some(reads) = reads else { return Ok(reply) };
-        let view = reads.view().clone();
-        let complete = move |view: &View| reads.complete(view, reply.clone());
-        self.read(view, false, complete).await.map_err(CallError::after_write)
-    }
-
-    /// Proposes a request, encoded as the client sent it. The caller reads the values of the reply.
-    pub(crate) async fn propose_deferred(
-        &self,
-        permit: &Permit,
-        kind: CommandKind,
-        request: Bytes,
+        mut request: Bytes,
     ) -> Result<PartialReply, CallError> {
-        if self.relay.is_armed() {
-            return Box::pin(self.propose_anywhere(permit, kind, request)).await;
-        }
-        self.propose_here(permit, kind, request).await
-    }
-
-    /// Proposes a request to this cluster's log.
-    pub(super) async fn propose_here(
-        &self,
-        permit: &Permit,
-        kind: CommandKind,
-        request: Bytes,
-    ) -> Result<PartialReply, CallError> {
-        if permit.is_open() {
-            return self.propose_once(permit, kind, request).await;
-        }
-        Box::pin(self.propose_checked(permit, kind, request)).await
-    }
-
-    /// Proposes a request, and retries if the auth state has changed between the permission check and the apply.
-    async fn propose_checked(
-        &self,
-        permit: &Permit,
-        kind: CommandKind,
-        request: Bytes,
-    ) -> Result<PartialReply, CallError> {
-        let old = CallError::from(AuthError::OldRevision);
+        let _turn = match client {
+            Some(client) => Some(self.turns.write(client, request.len()).await?),
+            None => None,
+        };
         let mut permit = permit.for_changes(self)?;
-        for _ in 1..PROPOSALS_MAX {
-            // The command was refused as a whole, so it may be proposed again.
-            match self.propose_once(&permit, kind, request.clone()).await {
-                Err(error) if error == old => permit = self.checker().renew(&permit)?,
-                answered => return answered,
-            }
-        }
-        self.propose_once(&permit, kind, request).await
-    }
-
-    async fn propose_once(
-        &self,
-        permit: &Permit,
-        kind: CommandKind,
-        request: Bytes,
-    ) -> Result<PartialReply, CallError> {
         let bytes = request.len().saturating_add(REQUEST_OVERHEAD_BYTES);
         if bytes > self.config.clients.limits.max_request_bytes {
             return Err(EtcdError::RequestTooLarge.into());
         }
-        let Telemetry { metrics, tracer, doctor, .. } = &self.telemetry;
-        let since = Instant::now();
-        let _pending = metrics.events.propose();
-        let _write = self.resources.busy_poll.as_ref().map(|polling| polling.begin_write(since));
-        let outcome = match tracer.as_ref().and_then(|_| traces::current()) {
-            None => self.member.0.propose_command(permit.sender(), kind, request, None).await,
-            // Boxed, to keep the tasks of other writes small.
-            Some(trace) => Box::pin(self.propose_traced(&trace, permit, kind, request)).await,
-        };
-        metrics.operations.requests.count_proposed(kind, since, outcome.is_ok());
-        if outcome.is_err() {
-            metrics.events.proposals_failed.increment();
+
+        let Telemetry { metrics, tracer, .. } = &self.telemetry;
+        let mut retries = 1..PROPOSALS_MAX;
+        loop {
+            // Only a request that was checked against an auth state is proposed again, so no other needs a copy.
+            let may_retry = !permit.is_open() && retries.next().is_some();
+            let copy = may_retry.then(|| request.clone());
+            let since = Instant::now();
+            let _pending = metrics.events.propose();
+            let _write = self.resources.busy_poll.as_ref().map(|it| it.begin_write(since));
+            let trace = tracer.as_ref().and_then(|_| traces::current()).map(TracedWrite::begin);
+            let milestones = trace.as_ref().map(|trace| trace.milestones.clone());
+
+            let outcome =
+                self.member.0.propose_command(permit.sender(), kind, request, milestones).await;
+
+            if let Some(trace) = trace {
+                trace.end();
+            }
+            self.count_proposal(kind, since, outcome.as_ref().err());
+            match (outcome.map_err(CallError::from), copy) {
+                // The auth state has changed between the check and the apply. The command was refused as a whole, so
+                // it is checked and proposed again.
+                (Err(CallError::Etcd(EtcdError::AuthOldRevision)), Some(copy)) => {
+                    permit = self.checker().renew(&permit)?;
+                    request = copy;
+                }
+                (outcome, _) => return outcome,
+            }
         }
-        if matches!(outcome, Err(ProposeError::TooManyRequests)) {
-            metrics.limits.reached(Limit::Proposals, || "all");
-        }
-        if let Err(ProposeError::Command(CommandError::QuotaExceeded(excess))) = &outcome {
-            doctor.observe_excess(excess);
-        }
-        Ok(outcome?)
     }
 
-    async fn propose_traced(
-        &self,
-        trace: &Trace,
-        permit: &Permit,
-        kind: CommandKind,
-        request: Bytes,
-    ) -> Result<PartialReply, ProposeError> {
-        let began = SystemTime::now();
-        let milestones = Arc::<MilestoneRecorder>::default();
-        let member = &self.member.0;
-        let outcome =
-            member.propose_command(permit.sender(), kind, request, Some(milestones.clone())).await;
-        trace.add_write(began, milestones.read());
-        outcome
+    /// Records a proposal that began at `since` in the metrics, and for the doctor.
+    fn count_proposal(&self, kind: CommandKind, since: Instant, error: Option<&ProposeError>) {
+        let Telemetry { metrics, doctor, .. } = &self.telemetry;
+        metrics.operations.requests.count_proposed(kind, since, error.is_none());
+        let Some(error) = error else { return };
+        metrics.events.proposals_failed.increment();
+        match error {
+            ProposeError::TooManyRequests => metrics.limits.reached(Limit::Proposals, || "all"),
+            ProposeError::Command(CommandError::QuotaExceeded(excess)) => {
+                doctor.observe_excess(excess);
+            }
+            _ => {}
+        }
+    }
+}
+
+/// A proposal of a call that is traced.
+struct TracedWrite {
+    trace: Arc<Trace>,
+    began: SystemTime,
+    milestones: Arc<MilestoneRecorder>,
+}
+
+impl TracedWrite {
+    fn begin(trace: Arc<Trace>) -> TracedWrite {
+        TracedWrite { trace, began: SystemTime::now(), milestones: Arc::default() }
+    }
+
+    /// Adds the stages that the proposal has reached to the trace.
+    fn end(self) {
+        self.trace.add_write(self.began, self.milestones.read());
     }
 }

@@ -19,6 +19,7 @@
 //!   hashes fall back to this member's own state without a quorum (`recovery_reads.rs`).
 //! - While authentication is off, a check is two loads and two branches.
 //! - While the cluster replays an etcd, that etcd checks and answers most requests (`relayed.rs`, `vouch.rs`).
+//!   `dispatch/migration.rs` passes them on before a handler runs.
 
 mod needs;
 mod permit;
@@ -40,6 +41,7 @@ mod guarded;
 mod permitted;
 mod recovery_reads;
 mod relayed;
+mod renewal;
 mod store_reads;
 mod vouch;
 
@@ -47,7 +49,7 @@ pub(super) use self::needs::{Access, Keys};
 pub(super) use self::permit::{Origin, Permit, Requester};
 pub(super) use self::permitted::Permitted;
 pub(super) use self::recovery_reads::STARTING_WAIT_MAX;
-pub(super) use self::relayed::Relayed;
+pub(super) use self::relayed::{ROUTINGS_MAX, Relayed};
 pub(crate) use self::shared::Context;
 pub(super) use self::shared::{CLIENT_API_VERSION, requires_leader};
 pub(super) use self::store_reads::must_wait;

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kvorum_machine::Reply;
+use kvorum_machine::{PartialReply, Reply};
 use kvorum_mvcc::View;
 use kvorum_proto::entry::CommandKind;
+use kvorum_proto::errors::EtcdError;
 
 use super::permit::Permit;
+use super::relayed::ROUTINGS_MAX;
 use super::shared::Context;
 use crate::api::errors::CallError;
 use crate::limits::memory::Account;
@@ -32,14 +34,40 @@ impl Permitted {
         self.permit.confirm(&self.context)
     }
 
-    /// Proposes a command for the request, when it is its client's turn.
-    pub(crate) async fn propose(
+    /// Makes a write for a lock or an election, when it is its client's turn: a transaction, a delete, or the grant or
+    /// revoke of a lease.
+    ///
+    /// Locks and elections are clients of the other services. A call of theirs may wait across a take-over, so a live
+    /// migration routes each of its writes, by the rules of `dispatch/migration.rs`, and not the call.
+    pub(crate) async fn write(
         &self,
         kind: CommandKind,
         request: Bytes,
     ) -> Result<Reply, CallError> {
-        let _turn = self.context.turns.write(self.account.client(), request.len()).await?;
-        self.context.propose(&self.permit, kind, request).await
+        let Permitted { context, permit, account } = self;
+        let _turn = context.turns.write(account.client(), request.len()).await?;
+        for _ in 0..ROUTINGS_MAX {
+            if context.relay.is_armed()
+                && let Some(reply) = Box::pin(context.relay_command(permit, kind, &request)).await?
+            {
+                return Ok(reply);
+            }
+            match context.propose(permit, None, kind, request.clone()).await {
+                Ok(reply) => return self.complete(reply).await,
+                Err(error) if context.is_refused_by_migration(&error) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Err(EtcdError::Corrupt.into())
+    }
+
+    /// Reads the values of a reply that has few.
+    async fn complete(&self, reply: PartialReply) -> Result<Reply, CallError> {
+        let PartialReply { reply, reads } = reply;
+        let Some(reads) = reads else { return Ok(reply) };
+        let view = reads.view().clone();
+        let complete = move |view: &View| reads.complete(view, reply.clone());
+        self.context.read(view, false, complete).await.map_err(CallError::after_write)
     }
 
     /// Returns the context for the member's own part in the request: to clean up after it, also when its user may do nothing

@@ -7,6 +7,8 @@
 //! | locks, elections | wait here, and their writes go to the etcd: so a waiting call survives a take-over |
 //! | watches, members, maintenance | are answered here, with the etcd's permission (`vouch.rs`) |
 //!
+//! `dispatch/migration.rs` routes the requests of clients, and `permitted.rs` the writes of locks and elections.
+//!
 //! A write is sent again only if it was certainly not applied: it found no connection, or the etcd was fenced.
 
 use std::sync::Arc;
@@ -15,7 +17,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kvorum_client::retry::Class;
 use kvorum_client::{Client, Error};
-use kvorum_machine::{AlarmKind, MachineReader, PartialReply, Reply};
+use kvorum_machine::{AlarmKind, MachineReader, Reply};
 use kvorum_proto::api::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 use kvorum_proto::entry::CommandKind;
 use kvorum_proto::errors::EtcdError;
@@ -44,8 +46,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(25);
 const WRITE_TIME_MAX: Duration = Duration::from_secs(60);
 /// Time limit for a revision of the etcd to be applied here.
 const CATCH_UP_TIME_MAX: Duration = Duration::from_secs(7);
-/// Number of times that a command is proposed which a pause refuses.
-const PROPOSALS_MAX: usize = 8;
+/// The most attempts to route a write, if the phase changes each time before it is applied.
+pub(crate) const ROUTINGS_MAX: usize = 8;
 
 /// The first byte of a response that begins with its header: field 1, with a length.
 const HEADER_TAG: u8 = 0x0a;
@@ -150,34 +152,29 @@ impl Context {
         own.into()
     }
 
-    /// Runs a command on the side that takes writes. Commands that do not change keys or leases are proposed here.
-    pub(super) async fn propose_anywhere(
+    /// Passes a write of a lock or an election on, and returns the etcd's reply. None: this member proposes it.
+    pub(super) async fn relay_command(
         &self,
         permit: &Permit,
         kind: CommandKind,
-        request: Bytes,
-    ) -> Result<PartialReply, CallError> {
-        let Some((path, access)) = method_of(kind) else {
-            return self.propose_here(permit, kind, request).await;
-        };
+        request: &Bytes,
+    ) -> Result<Option<Reply>, CallError> {
+        let (path, access) = method_of(kind);
         let origin = permit.origin();
-        let class = Class::Once;
-        let forward = Forward { origin, path, access, class, request: &request };
-        for _ in 0..PROPOSALS_MAX {
-            if let Some(response) = self.forward(forward).await? {
-                return Ok(reply_of(kind, &response)?.into());
-            }
-            match self.propose_here(permit, kind, request.clone()).await {
-                // A migration pause has begun since, and its alarm refused the command. It is safe to retry.
-                Err(CallError::Etcd(EtcdError::Corrupt)) if !self.is_corrupt() => {}
-                done => return done,
-            }
-        }
-        Err(EtcdError::Corrupt.into())
+        let forward = Forward { origin, path, access, class: Class::Once, request };
+        self.forward(forward).await?.map(|response| reply_of(kind, &response)).transpose()
+    }
+
+    /// True if the alarm of a migration has refused a write, because the phase changed after the write was routed to this
+    /// cluster. Nothing of the write was applied, so it may be routed again.
+    pub(crate) fn is_refused_by_migration(&self, error: &CallError) -> bool {
+        matches!(error, CallError::Etcd(EtcdError::Corrupt))
+            && self.relay.is_armed()
+            && !self.is_corrupt()
     }
 
     /// Renews a lease at the etcd, and returns its TTL. None: this member renews it.
-    pub(crate) async fn renew_upstream(
+    pub(super) async fn renew_upstream(
         &self,
         permit: &Permit,
         id: LeaseId,
@@ -335,30 +332,26 @@ impl Failure {
     }
 }
 
-/// The method that makes a command at the etcd, and the access that it needs.
-fn method_of(kind: CommandKind) -> Option<(&'static str, Access)> {
-    Some(match kind {
-        CommandKind::Put => ("/etcdserverpb.KV/Put", Access::Keys(Keys::Put)),
+/// The method that makes a command of a lock or an election at the etcd, and the access that it needs.
+fn method_of(kind: CommandKind) -> (&'static str, Access) {
+    match kind {
         CommandKind::DeleteRange => {
             ("/etcdserverpb.KV/DeleteRange", Access::Keys(Keys::DeleteRange))
         }
         CommandKind::Txn => ("/etcdserverpb.KV/Txn", Access::Keys(Keys::Txn)),
-        CommandKind::Compaction => (COMPACT, Access::Root),
         CommandKind::LeaseGrant => ("/etcdserverpb.Lease/LeaseGrant", Access::AnyUser),
         CommandKind::LeaseRevoke => {
             ("/etcdserverpb.Lease/LeaseRevoke", Access::Keys(Keys::Revoked))
         }
-        _ => return None,
-    })
+        _ => unreachable!("{kind:?} is not passed on"),
+    }
 }
 
 /// The etcd's response as the reply to a command.
 fn reply_of(kind: CommandKind, response: &Bytes) -> Result<Reply, CallError> {
     Ok(match kind {
-        CommandKind::Put => Reply::Put(decode(response)?),
         CommandKind::DeleteRange => Reply::DeleteRange(decode(response)?),
         CommandKind::Txn => Reply::Txn(decode(response)?),
-        CommandKind::Compaction => Reply::Compaction(decode(response)?),
         CommandKind::LeaseGrant => Reply::LeaseGrant(decode(response)?),
         CommandKind::LeaseRevoke => Reply::LeaseRevoke(decode(response)?),
         _ => unreachable!("{kind:?} is not passed on"),

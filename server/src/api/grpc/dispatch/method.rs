@@ -80,8 +80,13 @@ impl Method {
 }
 
 impl Unary {
-    /// Answers a call with a response that is charged to its connection.
-    pub(super) async fn answer(&self, call: Call<'_>) -> Result<Answered, CallError> {
+    /// Answers a call with a response that is charged to its connection. A listing is refused if memory is short.
+    pub(super) async fn answer(
+        &self,
+        call: Call<'_>,
+        is_listing: bool,
+    ) -> Result<Answered, CallError> {
+        let account = call.account();
         let response = match self {
             Unary::Range => kv::range(call).await,
             Unary::Put => return kv::put(call).await,
@@ -92,11 +97,11 @@ impl Unary {
             Unary::LeaseRevoke => lease::revoke(call).await,
             Unary::LeaseTimeToLive => lease::time_to_live(call).await,
             Unary::LeaseLeases => lease::leases(call).await,
-            Unary::Rare(handler) => {
-                let account = call.account();
-                handler(call).await.map(|response| account.hold(response))
-            }
-        };
-        response.map(Answered::One)
+            Unary::Rare(handler) => handler(call).await.map(|response| account.hold(response)),
+        }?;
+        if is_listing {
+            account.admit_response(response.len())?;
+        }
+        Ok(Answered::One(response))
     }
 }

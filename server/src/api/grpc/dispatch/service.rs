@@ -21,9 +21,7 @@ use crate::api::audit::Audited;
 use crate::api::auth::Credentials;
 use crate::api::errors::CallError;
 use crate::api::grpc::call::Call;
-use crate::api::grpc::context::{
-    Access, CLIENT_API_VERSION, Context, Keys, Origin, Permit, Relayed, Requester,
-};
+use crate::api::grpc::context::{Access, CLIENT_API_VERSION, Context, Keys, Permit, Requester};
 use crate::api::grpc::services::{lease, watch};
 use crate::api::grpc::wire::decode::decoded_txn_bytes;
 use crate::api::grpc::wire::framing::CallBody;
@@ -76,7 +74,7 @@ struct Shared {
 struct Received {
     encoded: Bytes,
     /// The memory of the decoded request, where that is much more than `encoded`.
-    decoded: Option<Charge>,
+    _decoded: Option<Charge>,
 }
 
 /// A method with its metrics.
@@ -230,12 +228,12 @@ impl Shared {
 }
 
 /// A call whose headers have arrived, on its way to its handler.
-struct IncomingCall<'a> {
-    context: &'a Arc<Context>,
-    method: &'static Method,
+pub(super) struct IncomingCall<'a> {
+    pub(super) context: &'a Arc<Context>,
+    pub(super) method: &'static Method,
     counted: &'a CountedMethod,
-    headers: &'a HeaderMap,
-    caller: &'a Caller,
+    pub(super) headers: &'a HeaderMap,
+    pub(super) caller: &'a Caller,
     /// Set by a handler that had to answer without a quorum.
     may_be_stale: &'a AtomicBool,
 }
@@ -311,25 +309,11 @@ impl<'a> IncomingCall<'a> {
         let start_stream = match &method.handler {
             Handler::Unary(handler) => {
                 let message = self.receive(body, open, audited).await?;
-                // During a live migration the etcd checks the permission, and answers.
-                if context.relay.is_armed()
-                    && method.relayed != Relayed::Never
-                    && let Some(response) = Box::pin(self.relay(&message.encoded, audited)).await?
-                {
-                    return Ok(Answered::One(response));
-                }
-                let call = self.permit(message, audited).await?;
-                let answered = handler.answer(call).await?;
-                if method.is_listing
-                    && let Answered::One(response) = &answered
-                {
-                    account.admit_response(response.len())?;
-                }
-                return Ok(answered);
+                return self.route(handler, &message.encoded, audited).await;
             }
             Handler::ResponseStream(handler) => {
                 let message = self.receive(body, open, audited).await?;
-                let call = self.permit(message, audited).await?;
+                let call = self.permit(message.encoded, audited).await?;
                 let charge = account.lasting(STREAM_BYTES + call.encoded.len() * REQUEST_COPIES)?;
                 return Ok(self.stream(handler(call).await?, charge));
             }
@@ -376,33 +360,16 @@ impl<'a> IncomingCall<'a> {
         open.count_received(encoded.len());
         caller.account.client().count_bytes(encoded.len());
         audited.received(|| encoded.clone());
-        Ok(Received { encoded, decoded })
-    }
-
-    /// Passes a request on to the etcd of a live migration, and returns its response. None: this member answers.
-    async fn relay(&self, encoded: &Bytes, audited: &Audited) -> Result<Option<Bytes>, CallError> {
-        let IncomingCall { context, method, headers, caller, .. } = *self;
-        let credentials = Credentials::of(headers, caller);
-        let from = Origin::Client(&credentials);
-        let relayed =
-            context.relay(method.path, method.access, method.relayed, from, encoded).await;
-        let Some(response) = relayed.transpose() else { return Ok(None) };
-        // The etcd checks the permission. A denial shows in the audit log as the request's error.
-        audited.permitted(|| None);
-        let response = response?;
-        if method.access != Access::Open && credentials.token().is_some() {
-            caller.account.sign_in();
-        }
-        if method.relayed != Relayed::Write {
-            caller.account.admit_response(response.len())?;
-        }
-        Ok(Some(caller.account.hold(reply::frame_encoded(&response)?)))
+        Ok(Received { encoded, _decoded: decoded })
     }
 
     /// Checks that the client may send a request.
-    async fn permit(&self, message: Received, audited: &Audited) -> Result<Call<'a>, CallError> {
+    pub(super) async fn permit(
+        &self,
+        encoded: Bytes,
+        audited: &Audited,
+    ) -> Result<Call<'a>, CallError> {
         let IncomingCall { context, method, headers, caller, may_be_stale, .. } = *self;
-        let Received { encoded, decoded } = message;
         let permit = match Permit::while_open(context) {
             Some(permit) => permit,
             // Boxed, to keep the tasks small where authentication is off.
@@ -410,16 +377,7 @@ impl<'a> IncomingCall<'a> {
         };
         audited.permitted(|| permit.user());
         let serves_learner = method.serves_learner;
-        Ok(Call {
-            context,
-            serves_learner,
-            headers,
-            caller,
-            encoded,
-            permit,
-            may_be_stale,
-            _decoded: decoded,
-        })
+        Ok(Call { context, serves_learner, headers, caller, encoded, permit, may_be_stale })
     }
 }
 

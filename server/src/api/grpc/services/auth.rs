@@ -113,7 +113,10 @@ async fn token_auth_state(call: &Call<'_>) -> Result<Arc<AuthState>, CallError> 
     let key = key.ok_or(CallError::Internal)?;
     // The member's own command: the client has no token yet. If there is a key by then, that one stays.
     let request = AuthChange { change: Some(Change::TokenKey(key.into())) }.encode_to_vec();
-    call.permitted().as_member().propose(CommandKind::Auth, request.into()).await?;
+    let permit = call.permitted().as_member().permit;
+    context
+        .propose(&permit, Some(call.account().client()), CommandKind::Auth, request.into())
+        .await?;
     Ok(auth.state())
 }
 
@@ -253,7 +256,7 @@ async fn permitted_auth_state(call: &Call<'_>) -> Result<Arc<AuthState>, CallErr
 /// Changes the auth state for the client. Returns the header of the response.
 async fn change(call: &Call<'_>, change: Change) -> Result<Option<ResponseHeader>, CallError> {
     let request = AuthChange { change: Some(change) }.encode_to_vec();
-    match call.context.propose(&call.permit, CommandKind::Auth, request.into()).await? {
+    match call.context.propose(&call.permit, None, CommandKind::Auth, request.into()).await?.reply {
         Reply::Auth => Ok(call.context.current_header()),
         _ => Err(CallError::Internal),
     }

@@ -134,9 +134,9 @@ pub(crate) async fn set_quota(call: Call<'_>) -> Result<Bytes, CallError> {
     let (usage, item_count) = context.read(context.view(&call.permit)?, true, measure).await?;
     // Each `Prepare` counts a bounded part of the prefix, so that no single command stalls the applier.
     for _ in 0..item_count / STEP_ITEMS {
-        propose(&call, Change::Prepare(quota.clone())).await?;
+        change_quota(&call, Change::Prepare(quota.clone())).await?;
     }
-    propose(&call, Change::Set(quota)).await?;
+    change_quota(&call, Change::Set(quota)).await?;
     frame(&SetQuotaResponse { usage: Some(usage_to_proto(usage)) })
 }
 
@@ -147,7 +147,7 @@ pub(crate) async fn delete_quota(call: Call<'_>) -> Result<Bytes, CallError> {
     if call.context.member.quotas(&call.permit).is_empty() {
         return Err(CallError::QuotaNotFound);
     }
-    propose(&call, Change::Delete(prefix)).await?;
+    change_quota(&call, Change::Delete(prefix)).await?;
     frame(&DeleteQuotaResponse {})
 }
 
@@ -172,13 +172,13 @@ pub(crate) async fn list_quotas(call: Call<'_>) -> Result<Bytes, CallError> {
     call.reads().answer(Size::of(true), list).await
 }
 
-async fn propose(call: &Call<'_>, change: Change) -> Result<(), CallError> {
+async fn change_quota(call: &Call<'_>, change: Change) -> Result<(), CallError> {
     // A quota would refuse changes that the etcd has made.
     if call.context.phase().is_migrating() {
         return Err(CallError::WhileMigrating);
     }
     let request = QuotaChange { change: Some(change) }.encode_to_vec();
-    call.context.propose(&call.permit, CommandKind::Quota, request.into()).await.map(drop)
+    call.context.propose(&call.permit, None, CommandKind::Quota, request.into()).await.map(drop)
 }
 
 fn walk_size(view: &View, prefix: &Bytes) -> Size {

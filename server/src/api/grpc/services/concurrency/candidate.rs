@@ -245,7 +245,7 @@ async fn if_created_at(
     let request = TxnRequest { compare: vec![compare], success: vec![operation(then)], failure };
     let operations_max = client.context.config.clients.limits.max_txn_ops;
     validate::txn(&request, operations_max).map_err(|error| CallError::from(error).relayed())?;
-    let reply = client.propose(CommandKind::Txn, request.encode_to_vec().into()).await;
+    let reply = client.write(CommandKind::Txn, request.encode_to_vec().into()).await;
     let Reply::Txn(mut response) = reply.map_err(CallError::relayed)? else {
         return Err(CallError::Internal.relayed());
     };

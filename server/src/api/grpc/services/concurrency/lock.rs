@@ -34,7 +34,7 @@ pub(crate) async fn unlock(call: Call<'_>) -> Result<Bytes, CallError> {
     let delete = DeleteRangeRequest { key, ..DeleteRangeRequest::default() };
     validate::delete_range(&delete).map_err(|error| CallError::from(error).relayed())?;
     let request = delete.encode_to_vec().into();
-    let reply = call.permitted().propose(CommandKind::DeleteRange, request).await;
+    let reply = call.permitted().write(CommandKind::DeleteRange, request).await;
     let Reply::DeleteRange(mut response) = reply.map_err(CallError::relayed)? else {
         return Err(CallError::Internal.relayed());
     };

@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 use crate::api::errors::CallError;
 use crate::api::grpc::context::Permitted;
-use crate::api::grpc::services::lease::{grant_any, renew};
+use crate::api::grpc::services::lease::grant_any;
 
 /// TTL in seconds of a lease created by the server.
 pub(super) const TTL: i64 = 60;
@@ -37,7 +37,8 @@ impl Session {
         if lease != 0 {
             return Ok(Session { lease: LeaseId(lease), is_ours: false });
         }
-        let granted = grant_any(client, TTL).await.map_err(CallError::relayed)?;
+        let write = |request| client.write(CommandKind::LeaseGrant, request);
+        let granted = grant_any(client, TTL, &write).await.map_err(CallError::relayed)?;
         Ok(Session { lease: LeaseId(granted.id), is_ours: true })
     }
 
@@ -65,7 +66,7 @@ impl Session {
             if now.saturating_sub(renewed_at) >= KEEP_ALIVE_INTERVAL {
                 renewed_at = now;
                 // Errors are ignored: if the lease expires, the waiting call finds its key gone.
-                let _ = renew(&client.context, &client.permit, self.lease).await;
+                let _ = client.context.renew(&client.permit, self.lease).await;
             }
         }
     }
@@ -77,7 +78,7 @@ impl Session {
             let request = LeaseRevokeRequest { id: self.lease.0 }.encode_to_vec();
             // If this fails, the lease expires by itself.
             let _: Result<Reply, _> =
-                client.as_member().propose(CommandKind::LeaseRevoke, request.into()).await;
+                client.as_member().write(CommandKind::LeaseRevoke, request.into()).await;
         }
         self.is_ours
     }

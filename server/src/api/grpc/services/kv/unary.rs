@@ -4,7 +4,7 @@ use std::convert::identity;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use kvorum_machine::{AlarmKind, PartialReply, Reply, cluster_version, range, txn, validate};
+use kvorum_machine::{AlarmKind, Reply, cluster_version, range, txn, validate};
 use kvorum_mvcc::View;
 use kvorum_proto::entry::{CommandKind, RaiseLevel};
 use kvorum_proto::errors::EtcdError;
@@ -69,7 +69,7 @@ pub(super) async fn read_range<M: Message + 'static>(
 }
 
 /// Sets a key.
-pub(crate) async fn put(mut call: Call<'_>) -> Result<Answered, CallError> {
+pub(crate) async fn put(call: Call<'_>) -> Result<Answered, CallError> {
     let request: PutRequest = call.accept()?;
     let context = call.context;
     validate::put(&request)?;
@@ -82,26 +82,31 @@ pub(crate) async fn put(mut call: Call<'_>) -> Result<Answered, CallError> {
     let kept_bytes = reads::kept_bytes(context.member.store(&call.permit), [&request].into_iter());
     let _kept = reserve(call.account(), kept_bytes).await?;
     context.admit_bytes(call.encoded.len() + kept_bytes.unwrap_or(0)).await?;
-    let reply = propose(&mut call, CommandKind::Put).await?;
+    let reads = call.reads();
+    let client = Some(call.account().client());
+    let reply = context.propose(&call.permit, client, CommandKind::Put, call.encoded).await?;
     let select = |reply| if let Reply::Put(response) = reply { Some(response) } else { None };
-    written::answer(call.reads(), reply, select).await
+    written::answer(reads, reply, select).await
 }
 
 /// Deletes keys.
-pub(crate) async fn delete_range(mut call: Call<'_>) -> Result<Answered, CallError> {
+pub(crate) async fn delete_range(call: Call<'_>) -> Result<Answered, CallError> {
     let request: DeleteRangeRequest = call.accept()?;
     let context = call.context;
     validate::delete_range(&request)?;
     let bytes = reads::previous_bytes(context.member.store(&call.permit), &request);
     admit_response(call.account(), bytes).await?;
-    let reply = propose(&mut call, CommandKind::DeleteRange).await?;
+    let reads = call.reads();
+    let client = Some(call.account().client());
+    let reply =
+        context.propose(&call.permit, client, CommandKind::DeleteRange, call.encoded).await?;
     let select =
         |reply| if let Reply::DeleteRange(response) = reply { Some(response) } else { None };
-    written::answer(call.reads(), reply, select).await
+    written::answer(reads, reply, select).await
 }
 
 /// Runs a transaction. One that can only read leaves no entry in the log.
-pub(crate) async fn txn(mut call: Call<'_>) -> Result<Answered, CallError> {
+pub(crate) async fn txn(call: Call<'_>) -> Result<Answered, CallError> {
     let request: TxnRequest = call.accept()?;
     let context = call.context;
     validate::txn(&request, context.config.clients.limits.max_txn_ops)?;
@@ -134,21 +139,15 @@ pub(crate) async fn txn(mut call: Call<'_>) -> Result<Answered, CallError> {
     let version = cluster_version::of_txn(&request);
     if version > context.reader().cluster_version() {
         let raise = RaiseLevel { level: version, ..RaiseLevel::default() }.encode_to_vec();
-        context.propose(&call.permit, CommandKind::RaiseLevel, raise.into()).await?;
+        context.propose(&call.permit, None, CommandKind::RaiseLevel, raise.into()).await?;
     }
     let bytes = reads::bytes_beside_writes(context.member.store(&call.permit), &request);
     admit_response(call.account(), bytes).await?;
-    let reply = propose(&mut call, CommandKind::Txn).await?;
+    let reads = call.reads();
+    let client = Some(call.account().client());
+    let reply = context.propose(&call.permit, client, CommandKind::Txn, call.encoded).await?;
     let select = |reply| if let Reply::Txn(response) = reply { Some(response) } else { None };
-    written::answer(call.reads(), reply, select).await
-}
-
-/// Proposes a write when it is its client's turn.
-async fn propose(call: &mut Call<'_>, kind: CommandKind) -> Result<PartialReply, CallError> {
-    // The call must not hold the request's memory while its response is read.
-    let request = std::mem::take(&mut call.encoded);
-    let _turn = call.context.turns.write(call.account().client(), request.len()).await?;
-    call.context.propose_deferred(&call.permit, kind, request).await
+    written::answer(reads, reply, select).await
 }
 
 /// Refuses a write whose response of about this many bytes would not fit into memory now. Once it is proposed, it is
@@ -197,8 +196,9 @@ async fn read_only_txn(call: &Call<'_>, request: TxnRequest) -> Result<Bytes, Ca
 pub(crate) async fn compact(call: Call<'_>) -> Result<Bytes, CallError> {
     let request: CompactionRequest = call.accept()?;
     let context = call.context;
-    let compacted = context.propose(&call.permit, CommandKind::Compaction, call.encoded).await?;
-    let Reply::Compaction(mut response) = compacted else {
+    let compacted =
+        context.propose(&call.permit, None, CommandKind::Compaction, call.encoded).await?;
+    let Reply::Compaction(mut response) = compacted.reply else {
         return Err(CallError::Internal);
     };
     if request.physical {

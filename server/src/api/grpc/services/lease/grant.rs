@@ -22,37 +22,48 @@ const CHOICES_MAX: usize = 4;
 pub(crate) async fn grant(call: Call<'_>) -> Result<Bytes, CallError> {
     let request: LeaseGrantRequest = call.accept()?;
     let client = &call.permitted();
-    let mut response = if request.id == 0 {
-        grant_any(client, request.ttl).await?
-    } else {
-        grant_as(client, request.id, request.ttl).await?
+    let Permitted { context, permit, account } = client;
+    let write = |request| async move {
+        let turn_of = Some(account.client());
+        Ok(context.propose(permit, turn_of, CommandKind::LeaseGrant, request).await?.reply)
     };
-    client.context.fill(&mut response.header);
+    let mut response = if request.id == 0 {
+        grant_any(client, request.ttl, &write).await?
+    } else {
+        grant_as(client, request.id, request.ttl, &write).await?
+    };
+    context.fill(&mut response.header);
     frame(&response)
 }
 
-/// Grants a lease with a random free id.
-pub(crate) async fn grant_any(
+/// Grants a lease with a random free id. `write` executes the encoded grant.
+pub(crate) async fn grant_any<F: Future<Output = Result<Reply, CallError>>>(
     client: &Permitted,
     ttl: i64,
+    write: &impl Fn(Bytes) -> F,
 ) -> Result<LeaseGrantResponse, CallError> {
     let taken = CallError::Etcd(EtcdError::LeaseExist);
     for _ in 1..CHOICES_MAX {
-        match grant_as(client, random_id(), ttl).await {
+        match grant_as(client, random_id(), ttl, write).await {
             Err(error) if error == taken => {}
             granted => return granted,
         }
     }
-    grant_as(client, random_id(), ttl).await
+    grant_as(client, random_id(), ttl, write).await
 }
 
-async fn grant_as(client: &Permitted, id: i64, ttl: i64) -> Result<LeaseGrantResponse, CallError> {
+async fn grant_as<F: Future<Output = Result<Reply, CallError>>>(
+    client: &Permitted,
+    id: i64,
+    ttl: i64,
+    write: &impl Fn(Bytes) -> F,
+) -> Result<LeaseGrantResponse, CallError> {
     let ttl = ttl.max(client.context.config.raft.lease_ttl_min());
     let request = LeaseGrantRequest { id, ttl }.encode_to_vec();
     check_limit(client)?;
     client.context.resources.memory_limit.admit_put()?;
     client.context.admit_bytes(request.len()).await?;
-    match client.propose(CommandKind::LeaseGrant, request.into()).await? {
+    match write(request.into()).await? {
         Reply::LeaseGrant(response) => {
             client.context.telemetry.metrics.operations.count_granted(response.ttl);
             Ok(response)
@@ -90,10 +101,12 @@ fn random_id() -> i64 {
 /// Revokes a lease, and deletes its keys.
 pub(crate) async fn revoke(call: Call<'_>) -> Result<Bytes, CallError> {
     let LeaseRevokeRequest { .. } = call.accept()?;
-    let client = call.permitted();
-    match client.propose(CommandKind::LeaseRevoke, call.encoded).await? {
+    let context = call.context;
+    let client = Some(call.account().client());
+    let revoked = context.propose(&call.permit, client, CommandKind::LeaseRevoke, call.encoded);
+    match revoked.await?.reply {
         Reply::LeaseRevoke(mut response) => {
-            client.context.fill(&mut response.header);
+            context.fill(&mut response.header);
             frame(&response)
         }
         _ => Err(CallError::Internal),

@@ -21,7 +21,6 @@ use kvorum_proto::api::etcdserverpb::{
 use kvorum_types::LeaseId;
 use prost::Message;
 
-use super::renew::{renew, renew_now};
 use crate::api::audit::Audited;
 use crate::api::errors::CallError;
 use crate::api::grpc::call::end::{CallEnd, call_end};
@@ -139,7 +138,7 @@ impl<B: CallBody> Call<B> {
                     let checked = self.requester.permit_now(&self.context, &encoded);
                     // The fast path needs an empty queue, or this response would overtake earlier ones.
                     let next = checked.as_ref().filter(|_| self.pending.is_empty());
-                    match next.and_then(|permit| renew_now(&self.context, permit, LeaseId(id))) {
+                    match next.and_then(|permit| self.context.renew_now(permit, LeaseId(id))) {
                         Some(ttl) => {
                             audited.end(None);
                             put(&LeaseKeepAliveResponse { header, id, ttl }, answers)?;
@@ -196,7 +195,7 @@ async fn answer(
             Err((requester, request)) => requester.check(&context, &request).await?,
         };
         audited.permitted(|| None);
-        renew(&context, &permit, LeaseId(id)).await
+        context.renew(&permit, LeaseId(id)).await
     };
     let renewed = renewing.await;
     audited.end(renewed.as_ref().err());

@@ -13,9 +13,7 @@
 mod grant;
 mod keep_alive;
 mod lookup;
-mod renew;
 
 pub(crate) use self::grant::{grant, grant_any, revoke};
 pub(crate) use self::keep_alive::keep_alive;
 pub(crate) use self::lookup::{leases, time_to_live};
-pub(crate) use self::renew::renew;

@@ -19,7 +19,11 @@ pub(crate) async fn alarm(call: Call<'_>) -> Result<Bytes, CallError> {
     let alarms = match AlarmAction::try_from(request.action) {
         Ok(AlarmAction::Activate | AlarmAction::Deactivate) => {
             let encoded = request.encode_to_vec();
-            match context.propose(&call.permit, CommandKind::Alarm, encoded.into()).await? {
+            match context
+                .propose(&call.permit, None, CommandKind::Alarm, encoded.into())
+                .await?
+                .reply
+            {
                 Reply::Alarm(alarms) => alarms,
                 _ => return Err(CallError::Internal),
             }

@@ -41,7 +41,7 @@ pub(crate) async fn downgrade(call: Call<'_>) -> Result<Bytes, CallError> {
     let version = reported(context.reader().downgrade().is_some()).cluster_minor().to_owned();
     if let Some(change) = change {
         let change = change.encode_to_vec().into();
-        match context.propose(&call.permit, CommandKind::Downgrade, change).await? {
+        match context.propose(&call.permit, None, CommandKind::Downgrade, change).await?.reply {
             Reply::Downgrade => {}
             _ => return Err(CallError::Internal),
         }
