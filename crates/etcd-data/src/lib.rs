@@ -6,7 +6,7 @@
 //! member/wal         -> frames -> log -> replay -----+
 //! member/snap/*.snap -> snapshot -> membership ------+
 //!
-//! DatabaseWriter -> tree_writer -> a file for etcdutl
+//! pinned state -> EtcdBackupWriter -> DatabaseWriter -> tree_writer -> a file for etcdutl
 //! ```
 //!
 //! - Every page is checked before it is used, and a damaged one is refused by its number.
@@ -39,9 +39,11 @@ mod membership;
 mod permission;
 mod replay;
 
+mod backup;
 mod tree_writer;
 mod writer;
 
+pub use backup::EtcdBackupWriter;
 pub use data::{EtcdChanges, EtcdData, ReadOptions, database_in};
 pub use database::{EtcdChange, EtcdLease};
 pub use error::DataError;

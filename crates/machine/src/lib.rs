@@ -73,7 +73,7 @@ pub use checkpoint::{
     Backup, BackupBase, BackupChain, BackupCheck, BackupDigest, BackupError, BackupFile,
     BackupLabel, BackupSummary, BaseError, Bootstrap, Checkpoint, CheckpointError, CheckpointInfo,
     CheckpointReader, CheckpointReceiver, CheckpointStep, CheckpointWriter, Checkpoints,
-    EmptyState, EtcdBackupWriter, HeaderError, IncrementError, InitialBlocks, InitialLease,
+    EmptyState, ForeignBackup, HeaderError, IncrementError, InitialBlocks, InitialLease,
     InitialState, NamedBase, PendingCheckpoint, Progress, RESTORED_AT, SnapshotBase, bootstrap,
 };
 pub use command::{BATCH_FORMAT_VERSION, COMMAND_FORMAT_VERSION};

@@ -6,11 +6,11 @@ use bytes::Bytes;
 use kvorum_auth::AuthState;
 use kvorum_lease::LeaseView;
 use kvorum_mvcc::View;
-use kvorum_types::Position;
+use kvorum_types::{MemberId, Position};
 
 use crate::leadership::Leadership;
 use crate::quota::Quotas;
-use crate::state::{RestoredFrom, State};
+use crate::state::{RestoredFrom, State, StateError};
 
 /// The whole state at one position, kept readable while it is written to a backup.
 #[derive(Clone)]
@@ -41,6 +41,13 @@ impl Pin {
     /// The users and roles.
     pub fn auth(&self) -> &Arc<AuthState> {
         &self.auth
+    }
+
+    /// The ids of the members that have a vote.
+    pub fn voters(&self) -> Result<Vec<MemberId>, StateError> {
+        let state = State::decode(&self.state)?;
+        let voters = state.members.current.iter().filter(|member| !member.is_learner);
+        Ok(voters.map(|member| member.id).collect())
     }
 
     /// The quotas by prefix.

@@ -18,13 +18,14 @@ use kvorum_mvcc as mvcc;
 use kvorum_types::{ClusterId, LeaseId, Position};
 
 use crate::checkpoint::{
-    Backup, CheckpointError, Checkpoints, EtcdBackupWriter, Loaded, Manifest, convert,
-    manifest_files, old_checkpoint_files, read_state,
+    Backup, CheckpointError, Checkpoints, Loaded, Manifest, convert, manifest_files,
+    old_checkpoint_files, read_state,
 };
 use crate::fatal::FatalError;
 use crate::layout::Layout;
 use crate::machine::{Machine, Payload};
 use crate::open::{Origin, RejectedState};
+use crate::pin::Pin;
 use crate::reader::MachineReader;
 
 /// The TTL of a lease whose grant is lost, in seconds.
@@ -57,8 +58,10 @@ pub struct Salvaged {
     pub rejected: Vec<RejectedState>,
     /// The members, alarms and quotas of the state.
     pub reader: MachineReader,
-    /// The state as a backup in etcd's format. Nothing is written until it is stepped.
-    pub etcd_backup: EtcdBackupWriter,
+    /// The state itself, for a backup in another format.
+    pub pin: Pin,
+    /// The scratch directory, which can hold the file of such a backup.
+    pub scratch: Checkpoints,
 }
 
 /// The parts of a base that could not be read.
@@ -171,10 +174,10 @@ pub fn salvage(
     };
     let (mut machine, maintainer) = Machine::new(loaded);
     apply_up_to(position.index, &mut machine, maintainer, log)?;
-    let backup = scratch.backup(machine.pin().expect("an entry is applied"), cluster, None);
-    let etcd_backup = scratch.etcd_backup_writer(machine.pin().expect("an entry is applied"));
+    let pin = machine.pin().expect("an entry is applied");
+    let backup = scratch.backup(pin.clone(), cluster, None);
     let reader = machine.reader();
-    Ok(Salvaged { backup, origin, position, losses, rejected, reader, etcd_backup })
+    Ok(Salvaged { backup, origin, position, losses, rejected, reader, pin, scratch })
 }
 
 fn apply_up_to(

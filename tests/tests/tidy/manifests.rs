@@ -151,14 +151,14 @@ const PACKAGES: [Package; 30] = [
         layers: &[CORE, &["prost"]],
     },
     Package {
-        folder: "crates/etcd-data",
-        workspace: &["auth", "disk", "proto", "types"],
-        layers: &[CORE, &["flate2", "prost", "serde", "serde_json", "sha2"]],
+        folder: "crates/machine",
+        workspace: &["auth", "disk", "lease", "mvcc", "proto", "types"],
+        layers: &[CORE, &["arc-swap", "prost", "sha2"]],
     },
     Package {
-        folder: "crates/machine",
-        workspace: &["auth", "disk", "etcd-data", "lease", "mvcc", "proto", "types"],
-        layers: &[CORE, &["arc-swap", "prost", "sha2"]],
+        folder: "crates/etcd-data",
+        workspace: &["auth", "disk", "machine", "mvcc", "proto", "types"],
+        layers: &[CORE, &["flate2", "prost", "serde", "serde_json", "sha2"]],
     },
     Package {
         folder: "crates/backup",
@@ -173,7 +173,16 @@ const PACKAGES: [Package; 30] = [
     Package {
         folder: "crates/consensus",
         workspace: &[
-            "disk", "lease", "machine", "mvcc", "policy", "pool", "proto", "types", "wal",
+            "disk",
+            "etcd-data",
+            "lease",
+            "machine",
+            "mvcc",
+            "policy",
+            "pool",
+            "proto",
+            "types",
+            "wal",
             "witness",
         ],
         layers: &[CORE, RUNTIME, OPENRAFT, &["prost", "rand", "zstd"]],

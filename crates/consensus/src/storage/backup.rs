@@ -12,6 +12,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use kvorum_etcd_data::EtcdBackupWriter;
 use kvorum_machine::{
     self as machine, BackupBase, CheckpointError, Checkpoints, IncrementError, MachineReader, Pin,
     Progress,
@@ -411,7 +412,7 @@ async fn write_for_etcd(
     throttle: &BackupThrottle,
 ) -> Result<machine::Backup, BackupError> {
     let checkpoints = backups.transfers.checkpoints.clone();
-    let mut writer = checkpoints.etcd_backup_writer(pin);
+    let mut writer = EtcdBackupWriter::new(&checkpoints, pin);
     let mut waiter = backups.repairs.waiter();
     loop {
         let checkpoints = checkpoints.clone();

@@ -1,6 +1,7 @@
 //! Reads files that real etcds have written (`tests/compat/write-etcd-data`), whole and damaged, and reads back what the
 //! writer writes.
 
+mod backups;
 mod databases;
 mod histories;
 mod logs;

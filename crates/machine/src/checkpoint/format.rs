@@ -185,7 +185,8 @@ impl CheckpointError {
         move |source| CheckpointError::Store { path: path.to_owned(), source }
     }
 
-    pub(crate) fn restore(path: &Path) -> impl Fn(mvcc::RestoreError) -> CheckpointError {
+    /// Converts an error of the store about the changes of the file at `path`.
+    pub fn restore(path: &Path) -> impl Fn(mvcc::RestoreError) -> CheckpointError {
         move |error| {
             CheckpointError::store(path)(match error {
                 mvcc::RestoreError::Invalid { what } => mvcc::FileError::Corrupt { what },
@@ -194,7 +195,8 @@ impl CheckpointError {
         }
     }
 
-    pub(crate) fn io(path: &Path) -> impl Fn(io::Error) -> CheckpointError {
+    /// Converts an error of the operating system about the file at `path`.
+    pub fn io(path: &Path) -> impl Fn(io::Error) -> CheckpointError {
         let path = path.to_owned();
         move |source| CheckpointError::Io { path: path.clone(), source }
     }

@@ -17,7 +17,7 @@
 //!   checkpoints or delays their deletion.
 //! - An increment is a backup that has only what changed since another one, its [`BackupBase`]. A [`BackupChain`] is a
 //!   full backup with its increments.
-//! - A backup may also be written in etcd's format, for etcd's tools.
+//! - A [`ForeignBackup`] is a file that another crate writes from a pinned state, in etcd's format.
 //! - Of the applied checkpoints the newest and its predecessor are kept. The log is purged only up to the older one.
 
 mod backup;
@@ -26,8 +26,8 @@ mod chain;
 mod conversion;
 mod directory;
 mod encoding;
-mod etcd_backup;
 mod files;
+mod foreign;
 mod format;
 mod kept;
 mod loaded;
@@ -49,8 +49,8 @@ pub use chain::{BackupChain, BackupLabel};
 pub(crate) use conversion::convert;
 pub(crate) use directory::{OLD_SUFFIX, names_in, old_checkpoint_files};
 pub(crate) use encoding::Contents;
-pub use etcd_backup::EtcdBackupWriter;
 pub use files::Checkpoints;
+pub use foreign::ForeignBackup;
 pub use format::{
     BACKUP_ALIGN_BYTES, BACKUP_DIGEST_BYTES, CHUNK_BYTES_MAX, CheckpointError, HeaderError,
     STATE_BYTES_MAX,

@@ -5,10 +5,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kvorum_disk::FaultyDisk;
-use kvorum_etcd_data::EtcdData;
 use kvorum_machine::{
     Backup, BackupCheck, BackupError, BackupFile, Bootstrap, CheckpointError, MemberSeed, Origin,
-    Payload, Progress, RESTORED_AT,
+    Payload, RESTORED_AT,
 };
 use kvorum_mvcc::{RangeOptions, Read, ReadError};
 use kvorum_random::Random;
@@ -24,14 +23,11 @@ fn back_up(fixture: &Fixture) -> Backup {
     fixture.checkpoints.backup(pin, ClusterId::default(), None)
 }
 
-fn back_up_for_etcd(fixture: &Fixture) -> Backup {
-    let mut writer = fixture.checkpoints.etcd_backup_writer(fixture.machine.pin().unwrap());
-    loop {
-        match writer.step().unwrap() {
-            Progress::More { .. } => {}
-            Progress::Done(backup) => return backup,
-        }
-    }
+/// A backup in a foreign format, of 6 MB.
+fn back_up_to_file(fixture: &Fixture) -> Backup {
+    let foreign = fixture.checkpoints.foreign_backup();
+    foreign.create().unwrap().write_all_at(0, &[&vec![7; 6_000_000]]).unwrap();
+    foreign.finish(fixture.view().revision()).unwrap()
 }
 
 /// The bytes of a backup, read in the same way as for a client.
@@ -114,13 +110,13 @@ fn a_backup_leaves_nothing_behind_whether_it_is_done_or_not() {
     backup.read_at(0, READ_BYTES).unwrap();
     assert_eq!(files(&fixture.disk, &member_dir()), before, "it needs no file");
     drop(backup);
-    let backup = back_up_for_etcd(&fixture);
+    let backup = back_up_to_file(&fixture);
     assert_eq!(files(&fixture.disk, &member_dir()), before, "a whole backup has no name");
     drop(backup);
-    let mut writer = fixture.checkpoints.etcd_backup_writer(fixture.machine.pin().unwrap());
-    writer.step().unwrap();
+    let foreign = fixture.checkpoints.foreign_backup();
+    foreign.create().unwrap();
     assert_ne!(files(&fixture.disk, &member_dir()), before);
-    drop(writer);
+    drop(foreign);
     assert_eq!(files(&fixture.disk, &member_dir()), before);
 }
 
@@ -137,9 +133,9 @@ fn large() -> Fixture {
 }
 
 #[test]
-fn the_space_of_a_backup_for_etcd_is_freed_piece_by_piece_after_it_was_sent() {
-    let fixture = large();
-    let mut backup = back_up_for_etcd(&fixture);
+fn the_space_of_a_foreign_backup_is_freed_piece_by_piece_after_it_was_sent() {
+    let fixture = Fixture::new();
+    let mut backup = back_up_to_file(&fixture);
     assert!(backup.takes_space());
     assert!(!fixture.checkpoints.free_piece(), "the backup is still being sent");
     bytes_of(&mut backup);
@@ -202,53 +198,6 @@ fn a_backup_cannot_be_read_out_of_order() {
     backup.read_at(0, 100).unwrap();
     let refused = backup.read_at(0, 100).expect_err("that part is gone").to_string();
     assert!(refused.ends_with("a backup is read once and in order: 100 is next"), "{refused}");
-}
-
-// Regression: an old deletion without the put that followed it made etcd begin the key anew at its next version.
-#[test]
-fn a_backup_for_etcd_has_of_the_compacted_history_only_the_live_versions() {
-    for keys in [30, 100, 300] {
-        let mut fixture = populated(keys);
-        fixture.maintain();
-        let (disk, path) = saved(&bytes_of(&mut back_up_for_etcd(&fixture)));
-        let data = EtcdData::open(Arc::new(disk), &path, None).unwrap();
-        let (view, options) = (fixture.view(), RangeOptions::default());
-        let compacted = view.compact_revision();
-        let live = view.range(&KeyRange::all(), compacted, &options).unwrap().records;
-        let mut wanted: Vec<(Bytes, bool)> =
-            live.into_iter().map(|record| (record.into_bytes(), false)).collect();
-        let changes = data.changes().map(Result::unwrap);
-        let old = changes.take_while(|change| change.revision.main <= compacted);
-        let old = old.filter(|change| !change.is_tombstone || change.revision.main < compacted);
-        let mut found: Vec<(Bytes, bool)> =
-            old.map(|change| (change.record, change.is_tombstone)).collect();
-        wanted.sort_unstable();
-        found.sort_unstable();
-        assert_eq!(found, wanted, "{keys} changes");
-    }
-}
-
-// Regression: a watch from the compaction revision missed these deletions at the restored etcd.
-#[test]
-fn a_backup_for_etcd_has_the_deletions_at_the_compaction_revision() {
-    for is_swept in [false, true] {
-        let mut fixture = Fixture::new();
-        for key in ["a", "b", "c", "d"] {
-            fixture.put(key, "1").unwrap();
-        }
-        fixture.delete("d", "").unwrap();
-        fixture.delete("b", "d").unwrap();
-        fixture.compact(7).unwrap();
-        fixture.put("b", "2").unwrap();
-        if is_swept {
-            fixture.maintain();
-        }
-        let (disk, path) = saved(&bytes_of(&mut back_up_for_etcd(&fixture)));
-        let data = EtcdData::open(Arc::new(disk), &path, None).unwrap();
-        let changes = data.changes().map(Result::unwrap);
-        let found: Vec<_> = changes.map(|one| (one.revision.main, one.is_tombstone)).collect();
-        assert_eq!(found, [(2, false), (7, true), (7, true), (8, false)], "swept: {is_swept}");
-    }
 }
 
 #[test]

@@ -10,7 +10,7 @@ use std::process::Command;
 use std::sync::Arc;
 
 use kvorum_disk::{Disk, RealDisk};
-use kvorum_etcd_data::{EtcdData, ReadOptions};
+use kvorum_etcd_data::{EtcdBackupWriter, EtcdData, ReadOptions};
 use kvorum_machine::salvage::{Losses, Salvaged};
 use kvorum_machine::{AlarmKind, Member, Progress};
 use kvorum_policy::migration::host::Facts;
@@ -107,7 +107,7 @@ fn save_backup(dirs: &Dirs, scratch: &Path, path: &Path) -> Result<(Member, Vec<
     let mut log = Remains::read(&disk, &dirs.wal)?;
     // Nothing in the scratch directory has to survive a crash.
     let unsynced = Arc::new(RealDisk::without_sync());
-    let Salvaged { reader, mut etcd_backup, position, losses, .. } =
+    let Salvaged { reader, pin, scratch: checkpoints, position, losses, .. } =
         kvorum_consensus::salvage(unsynced, &dirs.member, scratch, &mut log)?;
     if losses != Losses::default() || summary.last.is_some_and(|last| last.index > position.index) {
         return Err(
@@ -132,6 +132,7 @@ fn save_backup(dirs: &Dirs, scratch: &Path, path: &Path) -> Result<(Member, Vec<
             prefix.escape_ascii()
         );
     }
+    let mut etcd_backup = EtcdBackupWriter::new(&checkpoints, pin);
     let mut backup = loop {
         if let Progress::Done(backup) = etcd_backup.step()? {
             break backup;
