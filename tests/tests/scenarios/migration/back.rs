@@ -3,12 +3,15 @@
 
 use std::path::Path;
 use std::process::{Command, Output};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use kvorum_client::WatchOptions;
 use kvorum_client::admin::Quota;
 use kvorum_proto::api::etcdserverpb::{AlarmMember, AlarmType};
 use kvorum_testkit::{Cluster, Endpoint, eventually, executable};
 use tempfile::TempDir;
+use tokio::task::{JoinSet, spawn_blocking};
 
 use super::create;
 use super::follower::Follower;
@@ -83,6 +86,34 @@ async fn a_member_that_has_handed_over_passes_everything_on_also_after_a_restart
         }
     })
     .await;
+}
+
+/// Some writes are on their way to the log when the pause begins. Its alarm refuses them, and they must be routed again.
+#[tokio::test(flavor = "multi_thread")]
+async fn no_write_fails_during_a_hand_over() {
+    let kvorum = taken_over().await;
+    let source = kvorum.endpoint.clone();
+    let file = kvorum.dir.path().join("copy.db");
+    assert!(back(&source, &file.display().to_string(), "--follow").status.success());
+    let copy = restore(&file).await;
+    let is_done = Arc::new(AtomicBool::new(false));
+    let mut writers = JoinSet::new();
+    for _ in 0..16 {
+        let source = source.clone();
+        let is_done = is_done.clone();
+        writers.spawn(async move {
+            // Such a delete passes the log but makes no revision, so the copy keeps up with any number of them.
+            while !is_done.load(Ordering::Relaxed) {
+                source.delete("missing").await.expect("a write waits for its side");
+            }
+        });
+    }
+
+    let target = copy.endpoint(0).url().to_owned();
+    let taken = spawn_blocking(move || back(&source, &target, "--yes")).await.unwrap();
+    is_done.store(true, Ordering::Relaxed);
+    assert!(text(&taken.stdout).contains("passes all requests on"), "{taken:?}");
+    writers.join_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
