@@ -236,6 +236,7 @@ async fn serve_member(
     // The member manages the allocator if this process uses ours.
     member.spec.heap = Heap::of_process();
     member.spec.relay = relay.clone();
+    member.spec.restarts_after_removal = can_rejoin(config);
     let progress = member.spec.progress.clone();
 
     let server = tokio::select! {

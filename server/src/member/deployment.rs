@@ -14,6 +14,7 @@ use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 use super::kubernetes::ApiServer;
+use super::spec::MemberSpec;
 use crate::config::{ConfigError, MemberConfig};
 
 /// The time limit of a request for the zone, and the pause before the next one.
@@ -25,6 +26,7 @@ pub(super) struct Deployment {
     statefulset: Option<StatefulSet>,
     /// Set if the zone is to be read from the node.
     zone_source: Option<ApiServer>,
+    restarts_after_removal: bool,
 }
 
 /// The StatefulSet of this member's pod.
@@ -43,7 +45,8 @@ impl StatefulSet {
 }
 
 impl Deployment {
-    pub(super) fn of(config: &MemberConfig) -> Result<Deployment, ConfigError> {
+    pub(super) fn of(spec: &MemberSpec) -> Result<Deployment, ConfigError> {
+        let config = &spec.config;
         let role = &config.role;
         let api = || ApiServer::of_pod(&role.service_account_dir);
         Ok(Deployment {
@@ -52,11 +55,15 @@ impl Deployment {
             zone_source: (role.reads_zone_from_node && role.zone.is_none())
                 .then(api)
                 .transpose()?,
+            restarts_after_removal: spec.restarts_after_removal,
         })
     }
 
     pub(super) fn apply(self, member: &CoreMember, tasks: &mut JoinSet<()>) {
         member.set_placement(self.placement.clone());
+        if self.restarts_after_removal {
+            member.set_restarts_after_removal();
+        }
         if let Some(statefulset) = self.statefulset {
             member.set_orchestrator(Box::new(statefulset));
         }

@@ -50,6 +50,8 @@ pub(crate) struct MemberSpec {
     /// The location of the witness, once it is opened. A test may supply one.
     pub(crate) witness: Option<Arc<dyn kvorum_witness::Store>>,
     pub(crate) relay: Arc<Relay>,
+    /// True if the program starts the member again after its removal. The executable does; an embedding program may not.
+    pub(crate) restarts_after_removal: bool,
 }
 
 impl MemberSpec {
@@ -78,6 +80,7 @@ impl MemberSpec {
             cuts: None,
             witness: None,
             relay: Arc::default(),
+            restarts_after_removal: false,
             progress: Arc::default(),
             config,
         }

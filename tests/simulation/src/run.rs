@@ -146,6 +146,7 @@ impl Plan {
                 if random(SLOW_LINKS_ONE_IN) == 0 {
                     profile.draw_slow_links(random);
                 }
+                profile.switches.draw_zones(random);
                 return (profile, faults, mix);
             };
             trial.arrange(&mut profile, &mut mix, random);
@@ -215,6 +216,7 @@ impl Plan {
         if random(SLOW_LINKS_ONE_IN) == 0 {
             profile.draw_slow_links(&mut random);
         }
+        profile.switches.draw_zones(&mut random);
         let cut = Cut { faults: (0..faults.len()).collect(), time: profile.time, mix };
         Plan { seed, profile, faults, mix, trial: None, cut }
     }

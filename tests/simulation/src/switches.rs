@@ -7,6 +7,9 @@ use kvorum_policy::compaction::periodic::Retention;
 
 use crate::machine_id::MachineId;
 
+/// The number of zones in a world that has zones.
+pub const ZONE_COUNT: u64 = 3;
+
 /// The features of a world. All are off by default.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Switches {
@@ -16,6 +19,8 @@ pub struct Switches {
     pub has_observers: bool,
     /// The leader priorities of the machines, 0 to 3 in two bits each.
     pub priorities: Option<u64>,
+    /// The zones of the machines, one digit to the base [`ZONE_COUNT`] each. Only with autopilot.
+    pub zones: Option<u64>,
     /// The cluster migrates to an etcd and back, with clients of its own. Only `--migration` sets it.
     pub migrates: bool,
     /// The members are the pods of a StatefulSet whose replicas change. Only `--scaling` sets it.
@@ -103,6 +108,16 @@ impl Switches {
             _ => None,
         };
         self.compares_hashes = random(3) == 0;
+    }
+
+    /// Gives zones to two in three clusters with autopilot.
+    pub fn draw_zones(&mut self, mut random: impl FnMut(u64) -> u64) {
+        self.zones = (self.autopilot.is_some() && random(3) > 0).then(|| random(u64::MAX));
+    }
+
+    /// The zone of a machine, if the world has zones.
+    pub fn zone_of(&self, id: MachineId) -> Option<u64> {
+        self.zones.map(|digits| digits / ZONE_COUNT.pow((id.0 % 32) as u32) % ZONE_COUNT)
     }
 
     /// The leader priority of the member on a machine.

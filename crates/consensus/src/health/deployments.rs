@@ -1,6 +1,7 @@
 //! Where each member runs, and what its operator or orchestrator wants of it. Members tell each other in their probe replies.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use kvorum_policy::membership::placement::Placement;
 use kvorum_proto::peer::{ProbeReply, WitnessState};
@@ -18,6 +19,8 @@ pub(crate) struct Deployment {
     pub(crate) voters_wanted: Option<usize>,
     /// True once its orchestrator has told it to stop.
     pub(crate) is_stopping: bool,
+    /// Another member's report that it would rejoin by itself after its removal.
+    pub(crate) can_rejoin: bool,
     /// Another member's view of the witness.
     pub(super) witness: Option<WitnessState>,
 }
@@ -25,13 +28,19 @@ pub(crate) struct Deployment {
 /// This member's report, and the last one of each other member.
 pub(crate) struct Deployments {
     pub(crate) own: Mutex<Deployment>,
+    /// True if this member's program starts it again after its removal.
+    pub(crate) restarts_after_removal: AtomicBool,
     reported: Mutex<BTreeMap<MemberId, Deployment>>,
 }
 
 impl Deployments {
     pub(crate) fn new(voters_wanted: Option<usize>) -> Deployments {
         let own = Deployment { voters_wanted, ..Deployment::default() };
-        Deployments { own: Mutex::new(own), reported: Mutex::default() }
+        Deployments {
+            own: Mutex::new(own),
+            restarts_after_removal: AtomicBool::new(false),
+            reported: Mutex::default(),
+        }
     }
 
     /// A reply that has only this member's report.
@@ -51,6 +60,7 @@ impl Deployments {
             placement: Placement { zone: reply.zone.clone(), node: reply.node.clone() },
             voters_wanted: Some(reply.voters_wanted as usize).filter(|count| *count > 0),
             is_stopping: reply.is_stopping,
+            can_rejoin: reply.can_rejoin,
             witness: reply.witness.clone(),
         };
         self.reported.lock().insert(id, deployment);
@@ -63,6 +73,16 @@ impl Deployments {
 }
 
 impl<E: Environment> Health<E> {
+    /// True if this member would rejoin by itself after its removal: it is started again, and a member answers at one of the URLs
+    /// that it then asks.
+    pub(crate) fn can_rejoin(&self) -> bool {
+        let Some(autopilot) = &self.raft.settings.autopilot else { return false };
+        let members = self.raft.reader.members();
+        let mut reachable = members.iter().filter(|it| self.peer_health.is_reachable(it.id));
+        self.deployments.restarts_after_removal.load(Ordering::Relaxed)
+            && reachable.any(|member| autopilot.others().any(|url| member.peer_urls.contains(url)))
+    }
+
     /// The report of this member or of another.
     pub(crate) fn deployment_of(&self, id: MemberId) -> Deployment {
         match self.raft.is_me(id) {

@@ -144,6 +144,7 @@ impl<E: Environment> Health<E> {
             unix_seconds: self.clocks.own().unwrap_or(0),
             lacks_tls: self.peers.dialer.tls_mode() == TlsMode::Off,
             witness: self.own_witness_state(),
+            can_rejoin: self.can_rejoin(),
             ..self.deployments.own_reply()
         }
     }

@@ -1,5 +1,7 @@
 //! The calls by which a member learns where it runs, and who starts and stops it.
 
+use std::sync::atomic::Ordering;
+
 use kvorum_policy::membership::placement::Placement;
 
 use super::handle::Member;
@@ -10,6 +12,11 @@ impl<E: Environment> Member<E> {
     /// Names this member's zone and node, for the doctor and for the choice of spares.
     pub fn set_placement(&self, placement: Placement) {
         self.inner.health.deployments.own.lock().placement = placement;
+    }
+
+    /// Promises that this member is started again after its removal. Only then may the autopilot remove it while it is healthy.
+    pub fn set_restarts_after_removal(&self) {
+        self.inner.health.deployments.restarts_after_removal.store(true, Ordering::Relaxed);
     }
 
     /// Lets the autopilot follow an orchestrator's number of replicas. To be called once, on the runtime the member was

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use kvorum_consensus::{Autopilot, Settings};
 use kvorum_disk::FaultyDisk;
+use kvorum_policy::membership::placement::Placement;
 use kvorum_proto::peer::Newcomer;
 use kvorum_proto::peer::join_reply::Outcome;
 use kvorum_proto::peer::message::Body;
@@ -89,6 +90,22 @@ async fn with_a_spare() -> Cluster {
         assert_eq!(node.member.is_spare(), node.id == NEW, "member {}", node.id);
     }
     cluster
+}
+
+/// The members of this harness list no other member, so they could not ask one to let them in again.
+#[test]
+fn a_voter_that_would_not_rejoin_keeps_its_vote_in_a_shared_zone() {
+    simulate(|| async {
+        let cluster = with_a_spare().await;
+        for node in &cluster.nodes {
+            let zone = if node.id == NEW { "b" } else { "a" };
+            node.member.set_placement(Placement { zone: Some(zone.to_owned()), node: None });
+            node.member.set_restarts_after_removal();
+        }
+        sleep(5 * REMOVE_AFTER).await;
+        assert!(cluster.node(NEW).member.is_spare());
+        cluster.stop().await;
+    });
 }
 
 /// Regression: the replacement stayed a learner if the leader's own list was short.

@@ -12,6 +12,7 @@
 //! | [`joins`] | the leader | whether a newcomer is added, and which members it replaces |
 //! | [`maintenance`] | the leader | which learner is promoted, and which dead member is removed |
 //! | [`placement`] | the leader | which spare keeps the voters apart |
+//! | [`spread`] | the leader | when a spare takes the vote of a healthy voter, to keep the voters apart |
 //! | [`scale_down`] | the leader, and a member that stops | when the members beyond a lower number of replicas leave |
 //! | [`tls_switch`] | every member | when its peer URLs may change to `https` |
 //! | [`voter_count`] | every member | how many voters the cluster is to have |
@@ -23,6 +24,7 @@ mod member;
 pub mod placement;
 pub mod rules;
 pub mod scale_down;
+pub mod spread;
 pub mod tls_switch;
 pub mod voter_count;
 

@@ -1346,6 +1346,9 @@ pub struct ProbeReply {
     pub lacks_tls: bool,
     #[prost(message, optional, tag = "31")]
     pub witness: ::core::option::Option<WitnessState>,
+    /// The replying member would rejoin by itself after its removal. Never set before version 0.5.0.
+    #[prost(bool, tag = "32")]
+    pub can_rejoin: bool,
 }
 /// How well a member is suited to lead.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -56,7 +56,7 @@ impl Running {
         spec.config.check_features()?;
         spec.config.check_role()?;
         spec.config.check_backup()?;
-        let deployment = Deployment::of(&spec.config)?;
+        let deployment = Deployment::of(&spec)?;
         let backups = PendingBackups::of(&spec)?;
         open_witness(&mut spec)?;
         let password_file = PasswordFile::open(&spec.config.auth)?;

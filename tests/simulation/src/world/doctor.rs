@@ -70,8 +70,11 @@ impl World {
         }
     }
 
-    /// True for a finding that the seed's choice of a location and of the voters must cause.
+    /// True for a finding that the seed's choice of zones, of a location and of the voters must cause.
     pub(super) fn follows_from_location(&self, finding: &Finding) -> bool {
+        if finding.kind == "voters-share-zone" {
+            return true;
+        }
         let Some(kind) = self.profile().switches.witness else { return false };
         let voter_count = self.roster().iter().filter(|member| !member.is_learner).count();
         match finding.kind {

@@ -361,6 +361,7 @@ impl World {
             && self.is_witness_settled(&voting)
             && leader.voters() == [voting]
             && self.has_autopilot_finished(&roster)
+            && self.are_voters_spread(&roster)
     }
 }
 

@@ -50,6 +50,7 @@ mod wipe;
 mod witness;
 mod witness_faults;
 mod workers;
+mod zones;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;

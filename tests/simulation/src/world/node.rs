@@ -52,6 +52,8 @@ pub(super) struct Node {
     pub member_id: Option<MemberId>,
     /// The members that it was given at its bootstrap or when it joined.
     pub first_members: Vec<MemberId>,
+    /// The peer URLs in the `--initial-cluster` of its current run, with autopilot.
+    pub listed_urls: Vec<String>,
     /// The newest entry that the disk was seen with.
     pub held: Option<Position>,
     /// Set if the member was started to bootstrap a cluster although one existed: the last entry applied in that one.
@@ -122,6 +124,7 @@ impl Node {
             claimed_url: None,
             member_id: profile.switches.autopilot.is_none().then(|| id.assigned_member()),
             first_members: Vec::new(),
+            listed_urls: Vec::new(),
             held: None,
             bootstraps_beside: None,
             has_moved: false,

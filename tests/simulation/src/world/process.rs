@@ -114,6 +114,7 @@ impl World {
             Ok(opened) => opened,
             Err(why) => return self.not_started(id, why),
         };
+        self.deploy(id, &member, autopilot);
         let slow = self.state().nodes.get(&id).map(|node| node.slow.clone()).unwrap_or_default();
         for worker in workers.all {
             drop(SimRuntime::spawn(run_worker(self.clone(), id, worker, slow.clone())));

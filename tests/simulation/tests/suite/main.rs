@@ -13,3 +13,4 @@ mod shrinking;
 mod signs;
 mod starts;
 mod witness;
+mod zones;

@@ -19,3 +19,4 @@ pub(crate) mod recovery_reads;
 mod removed;
 pub(crate) mod space;
 mod wipes;
+mod zones;

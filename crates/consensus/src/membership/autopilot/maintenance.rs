@@ -44,10 +44,12 @@ impl<E: Environment> Pilot<E> {
                 continue;
             }
             let mut facts = self.gather(&autopilot, &members, step);
-            if let Some(action) = self.decide_with_peers(&mut facts).await
-                && let Err(error) = self.carry_out(action, &facts, &members).await
-            {
-                tracing::debug!(?action, %error, "the members were not changed, will retry");
+            if let Some(action) = self.decide_with_peers(&mut facts).await {
+                if let Err(error) = self.carry_out(action, &facts, &members).await {
+                    tracing::debug!(?action, %error, "the members were not changed, will retry");
+                }
+            } else if !facts.is_scaling_down && facts.spare.is_some() {
+                self.restore_spread(&autopilot).await;
             }
         }
     }

@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | `joins` | any member; the leader decides | answers a newcomer, removes the member that it replaces, and adds it |
 //! | `maintenance` | the leader | promotes learners, and removes dead members |
+//! | `spread` | the leader | swaps a voter for a spare in another zone or on another node |
 //! | `scale_down` | the leader, and a member that stops | removes the members that an orchestrator no longer runs |
 //! | `address` | every member | keeps its own peer URLs listed |
 //! | `announcements` | every member | makes the cluster known where no member answers |
@@ -19,6 +20,7 @@ mod known_urls;
 mod maintenance;
 pub(crate) mod orchestrator;
 mod scale_down;
+mod spread;
 
 use std::sync::{Arc, OnceLock};
 

@@ -1,0 +1,57 @@
+//! The autopilot keeps the voters spread over their zones.
+
+use kvorum_testkit::{Cluster, eventually};
+
+/// Three voters with these flags, and a spare with the last.
+async fn start(flags: [&[&str]; 4]) -> Cluster {
+    let common = ["--autopilot-remove-after=5s", "--autopilot-voters=3"];
+    let mut cluster = Cluster::of(3).as_processes().autopilot().flags(common).prepare();
+    (0..3).for_each(|member| cluster.launch_with(member, flags[member]));
+    eventually("a write", async || cluster.endpoint(0).put("key", "value").await).await;
+    let spare = cluster.prepare_member();
+    cluster.launch_with(spare, flags[spare]);
+    cluster
+}
+
+/// Waits until member 1 lists these voters and spares, and all of them have started.
+async fn wait_for_roles(cluster: &Cluster, holds: impl Fn(&str, &str) -> bool) {
+    eventually("other voters and spares", async || {
+        let members = cluster.endpoint(1).member_list().await.map_err(|it| it.to_string())?;
+        let names = |is_learner: bool| {
+            let started = members.iter().filter(|it| !it.client_ur_ls.is_empty());
+            let group = started.filter(|it| it.is_learner == is_learner);
+            let mut names: Vec<_> = group.map(|it| it.name.as_str()).collect();
+            names.sort_unstable();
+            names.join(" ")
+        };
+        if holds(&names(false), &names(true)) { Ok(()) } else { Err(format!("{members:?}")) }
+    })
+    .await;
+}
+
+/// Regression: the spare in zone a kept the vote of zone c, so the loss of zone a stopped the cluster.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_zone_that_returns_gets_its_vote_back() {
+    let mut cluster = start([&["--zone=a"], &["--zone=b"], &["--zone=c"], &["--zone=a"]]).await;
+    wait_for_roles(&cluster, |voters, spares| (voters, spares) == ("m0 m1 m2", "m3")).await;
+    cluster.kill(2);
+    wait_for_roles(&cluster, |voters, _| voters == "m0 m1 m3").await;
+    cluster.launch_with(2, &["--zone=c"]);
+    wait_for_roles(&cluster, |voters, spares| {
+        matches!((voters, spares), ("m0 m1 m2", "m3") | ("m1 m2 m3", "m0"))
+    })
+    .await;
+
+    cluster.kill(0);
+    cluster.kill(3);
+    eventually("a write", async || cluster.endpoint(1).put("later", "value").await).await;
+    assert!(eventually("a read", async || cluster.endpoint(2).get("key").await).await.is_some());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_voter_with_the_lower_priority_gives_way_and_rejoins_as_a_spare() {
+    let preferred = ["--zone=a", "--leader-priority=2"];
+    let cluster = start([&["--zone=a"], &preferred, &["--zone=b"], &["--zone=c"]]).await;
+    wait_for_roles(&cluster, |voters, spares| (voters, spares) == ("m1 m2 m3", "m0")).await;
+    assert!(eventually("a read", async || cluster.endpoint(0).get("key").await).await.is_some());
+}
