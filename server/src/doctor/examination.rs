@@ -147,10 +147,9 @@ impl Doctor {
     /// Asks all members for their reports. `alarms` are those that report a fault. None if the member stops.
     pub(crate) async fn view(&self, alarms: Vec<Alarm>) -> Option<ClusterView> {
         let Sources { member, config, wall_clock, .. } = &self.sources;
-        let known = member.known_members();
         let request = ReportRequest { checks_progress: true, ..ReportRequest::default() };
-        let reports = join_all(known.iter().map(|member| self.ask(member, request))).await;
-        let reports = known.into_iter().zip(reports).collect();
+        let ask = |asked: Member| async move { self.ask(&asked, request).await };
+        let reports = member.gather_reports(ask).await;
         let measuring = member.clone();
         let view = spawn_blocking(move || measuring.cluster_view(reports, &alarms)).await.ok()?;
         // Revision 1 is the empty store, and has no time.

@@ -76,9 +76,15 @@ impl<E: Environment> Member<E> {
     /// Like [`Member::report`], after a check that this member keeps up with a leader. To be called on the runtime the member
     /// was started on.
     pub async fn checked_report(&self) -> Report {
+        let deadline = self.inner.raft.now() + PROGRESS_CHECK_TIME_MAX;
+        let peers = self.inner.health.others();
         // Boxed, since the type of a dial is too deep for the callers of this one.
-        let probing = self.probe_peers().boxed();
-        let (mut progress, reachable) = join(self.check_progress(), probing).await;
+        let probing = self.probe_peers(&peers, deadline).boxed();
+        let (mut progress, mut reachable) = join(self.check_progress(), probing).await;
+        // A member that has caught up during the check may have learnt of other peers, and its leader may be among them.
+        let mut new_peers = self.inner.health.others();
+        new_peers.retain(|id| !peers.contains(id));
+        reachable.extend(self.probe_peers(&new_peers, deadline).boxed().await);
         let reaches = |leader| match self.inner.raft.is_me(leader) {
             true => self.inner.raft.is_quorum(|id| id == leader || reachable.contains(&id)),
             false => reachable.contains(&leader),
@@ -137,7 +143,25 @@ impl<E: Environment> Member<E> {
         members
     }
 
-    /// The replicated state, with the reports of [`Member::known_members`]. Visits every key that has a quota.
+    /// Asks the [known members](Member::known_members) for their reports, and once more if the members have changed meanwhile.
+    ///
+    /// A member that was away catches up during its own check. Without the second round, its view would list the members that
+    /// it knew before, and show those that were replaced since as down.
+    pub async fn gather_reports<F: Future<Output = Option<Report>>>(
+        &self,
+        ask: impl Fn(machine::Member) -> F,
+    ) -> Vec<(machine::Member, Option<Report>)> {
+        let mut known = self.known_members();
+        let mut reports = join_all(known.iter().cloned().map(&ask)).await;
+        let current = self.known_members();
+        if current != known {
+            known = current;
+            reports = join_all(known.iter().cloned().map(&ask)).await;
+        }
+        known.into_iter().zip(reports).collect()
+    }
+
+    /// The replicated state, with the reports of [`Member::gather_reports`]. Visits every key that has a quota.
     pub fn cluster_view(
         &self,
         reports: Vec<(machine::Member, Option<Report>)>,
@@ -180,13 +204,13 @@ impl<E: Environment> Member<E> {
     }
 
     /// The peers that answer now. The regular probes take an election timeout to notice one that has just failed.
-    async fn probe_peers(&self) -> Vec<MemberId> {
+    async fn probe_peers(&self, peers: &[MemberId], deadline: Duration) -> Vec<MemberId> {
+        let time_max = deadline.saturating_sub(self.inner.raft.now());
         let probe = |id: MemberId| async move {
             let asking = async move { self.inner.health.uptimes(&[id]).await };
-            E::timeout(PROGRESS_CHECK_TIME_MAX, Box::pin(asking)).await.ok()?.into_keys().next()
+            E::timeout(time_max, Box::pin(asking)).await.ok()?.into_keys().next()
         };
-        let probes = self.inner.health.others().into_iter().map(probe);
-        join_all(probes).await.into_iter().flatten().collect()
+        join_all(peers.iter().copied().map(probe)).await.into_iter().flatten().collect()
     }
 
     async fn check_progress(&self) -> Progress {

@@ -12,7 +12,8 @@ use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
 
 use crate::harness::{
-    Cluster, NOT_STRICT, Node, PATIENCE, Plan, eventually, now, peer_url, remove, simulate, sleep,
+    Cluster, NOT_STRICT, Node, PATIENCE, Plan, add, eventually, now, peer_url, remove, simulate,
+    sleep,
 };
 
 const NEW: MemberId = MemberId(9);
@@ -247,6 +248,47 @@ fn an_observer_inherits_no_vote() {
         ask_to_join_as(&cluster, lost, true).await;
         let via = cluster.nodes[0].id;
         eventually("it is a learner", || cluster.roles(via).contains(&-NEW.0.cast_signed())).await;
+        cluster.stop().await;
+    });
+}
+
+/// Regression: its view had the list from before its catch-up, so the doctor reported the replaced voter as down.
+#[test]
+fn a_spare_that_catches_up_during_an_examination_lists_the_current_members() {
+    simulate(|| async {
+        let mut cluster = with_a_spare().await;
+        let disk = cluster.take(NEW).kill().await;
+        let leader = cluster.leader().await;
+        let removed = cluster.other_than(leader).id;
+        cluster.change(leader, remove(removed), NOT_STRICT).await.expect("a removal");
+        cluster.wait_for_end(removed).await;
+        cluster.restart(NEW, disk).await;
+
+        let spare = &cluster.node(NEW).member;
+        assert!(spare.known_members().iter().any(|it| it.id == removed), "it has not caught up");
+        let ask = |_| async { Some(spare.checked_report().await) };
+        let reports = spare.gather_reports(ask).await;
+        assert!(reports.iter().all(|(member, _)| member.id != removed));
+        cluster.stop().await;
+    });
+}
+
+/// Regression: it probed only the peers that it knew before its catch-up, so the doctor reported a broken link.
+#[test]
+fn a_member_that_catches_up_during_its_check_reports_the_peers_that_it_learns_of() {
+    simulate(|| async {
+        let mut cluster = Cluster::announced(Plan::members(3)).await;
+        let leader = cluster.leader().await;
+        let away = cluster.other_than(leader).id;
+        let disk = cluster.take(away).kill().await;
+        cluster.change(leader, add(NEW.0, true), NOT_STRICT).await.expect("an addition");
+        cluster.join(NEW.0).await;
+        cluster.restart(away, disk).await;
+
+        let member = &cluster.node(away).member;
+        assert!(member.known_members().iter().all(|it| it.id != NEW), "it has not caught up");
+        let raft = member.checked_report().await.raft.expect("a checked report has it");
+        assert!(raft.reachable.contains(&NEW.0), "{raft:?}");
         cluster.stop().await;
     });
 }

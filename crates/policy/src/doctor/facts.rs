@@ -215,15 +215,16 @@ fn is_majority(voters: &[u64], witness: Option<bool>, counts: impl Fn(u64) -> bo
 }
 
 /// The newest view of the cluster that most endpoints belong to. After a split, that of the side with more voters.
+///
+/// Only the voters that a view lists count. A member may have caught up between reading its list and making its report, and
+/// the report is then the newest of all, while the list names members that were replaced long ago.
 fn best_view(answers: &[Answer]) -> Option<&ClusterView> {
     let views = || answers.iter().filter_map(Answer::view);
     views().max_by_key(|view| {
         let endpoint_count = views().filter(|other| other.cluster_id == view.cluster_id).count();
-        (
-            endpoint_count,
-            confirmed_voters(view).map(|voters| voters.len()),
-            own_report(view).map(rank),
-        )
+        let listed_voter_count = confirmed_voters(view)
+            .map(|voters| view.members.iter().filter(|row| voters.contains(&row.id)).count());
+        (endpoint_count, listed_voter_count, own_report(view).map(rank))
     })
 }
 

@@ -160,14 +160,13 @@ pub(super) fn describe(findings: &[Finding]) -> Vec<String> {
 }
 
 async fn view(world: World, machine: MachineId, member: SimMember) -> ClusterView {
-    let endpoint = Endpoint::of(&world, machine, &member);
-    let ask = async |peer: machine::Member| {
+    let endpoint = &Endpoint::of(&world, machine, &member);
+    let ask = |peer: machine::Member| async move {
         endpoint.ask(&peer, |_, member| async move { member.checked_report().await }).await
     };
-    let known = member.known_members();
-    let reports = join_all(known.clone().into_iter().map(ask)).await;
+    let reports = member.gather_reports(ask).await;
     let alarms = Vec::from_iter(member.reader().alarms().iter().copied());
-    member.cluster_view(known.into_iter().zip(reports).collect(), &alarms)
+    member.cluster_view(reports, &alarms)
 }
 
 fn verdict(answers: &[Answer]) -> Verdict {

@@ -161,6 +161,25 @@ fn a_forced_member_or_copy_is_a_split_whichever_side_has_written_more() {
     );
 }
 
+/// Regression: the doctor listed seven members, and called the healthy voters down.
+#[test]
+fn the_list_of_a_spare_that_has_caught_up_during_the_examination_is_not_used() {
+    let mut current = healthy(4);
+    current.members[3].is_learner = true;
+    (0..4).for_each(|member| raft(&mut current, member).voters[0].ids.truncate(3));
+    for replaced_count in 1..=3 {
+        let mut outdated = ClusterView { member_id: 3, ..current.clone() };
+        report(&mut outdated, 3).applied_index = 9;
+        for predecessor in &mut outdated.members[..replaced_count] {
+            predecessor.id += 10;
+            predecessor.report = None;
+        }
+        let diagnosis = diagnose(&[answer(&current), answer(&outdated)]);
+        assert_eq!(summary(&diagnosis), "Succeed:", "{replaced_count} replaced");
+        assert_eq!(diagnosis.members.len(), 4);
+    }
+}
+
 #[test]
 fn a_leader_that_only_others_remember_does_not_count() {
     let mut view = side(5, &[0, 1]);
