@@ -71,9 +71,9 @@ class Values(Case):
         own = "affinity.podAntiAffinity.requiredDuringSchedulingIgnoredDuringExecution[0].topologyKey=rack"
         self.assertEqual(Manifest(MINIMAL, own).anti_affinity, [{"topologyKey": "rack"}, term])
 
-    def test_the_role_allows_one_read(self) -> None:
+    def test_the_role_reads_only_its_statefulset(self) -> None:
         manifest = Manifest(MINIMAL)
-        rule = {"apiGroups": ["apps"], "resources": ["statefulsets/scale"], "resourceNames": ["my-kvorum"], "verbs": ["get"]}
+        rule = {"apiGroups": ["apps"], "resources": ["statefulsets", "statefulsets/scale"], "resourceNames": ["my-kvorum"], "verbs": ["get"]}
         self.assertEqual(manifest.ours("Role")["my-kvorum"]["rules"], [rule])
         self.assertEqual(manifest.ours("ClusterRole"), {})
 

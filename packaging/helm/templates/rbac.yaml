@@ -10,12 +10,12 @@ automountServiceAccountToken: false
 {{- end }}
 {{- if include "kvorum.notOff" (.Values.rbac).create }}
 ---
-# A voter that is stopped reads the number of replicas, to tell a shrink from a restart.
+# A voter that is stopped reads the replicas and their first ordinal, to tell a shrink from a restart. Images before 0.5.0 read the scale.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 {{ include "kvorum.metadata" (dict "root" .) }}
 rules:
-  - {apiGroups: [apps], resources: [statefulsets/scale], resourceNames: [{{ quote $name }}], verbs: [get]}
+  - {apiGroups: [apps], resources: [statefulsets, statefulsets/scale], resourceNames: [{{ quote $name }}], verbs: [get]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

@@ -3,8 +3,8 @@
 use std::io;
 use std::time::Duration;
 
-use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use futures_util::{FutureExt, TryFutureExt};
 use kvorum_consensus::Orchestrator;
 use kvorum_peer::CoreMember;
 use kvorum_policy::membership::placement::Placement;
@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
-use super::kubernetes::ApiServer;
+use super::kubernetes::{ApiError, ApiServer};
 use super::spec::MemberSpec;
 use crate::config::{ConfigError, MemberConfig};
 
@@ -75,11 +75,9 @@ impl Deployment {
 
 impl Orchestrator for StatefulSet {
     fn scale(&self) -> BoxFuture<'_, Result<Scale, ScaleError>> {
-        let reading = self.api.replicas(&self.name).map(|replicas| match replicas {
-            Ok(replicas) => Ok(Scale { prefix: format!("{}-", self.name), ordinals: 0..replicas }),
-            Err(error) => Err(ScaleError { message: error.to_string(), cause: error.cause() }),
-        });
-        reading.boxed()
+        let explain =
+            |error: ApiError| ScaleError { message: error.to_string(), cause: error.cause() };
+        self.api.scale(&self.name).map_err(explain).boxed()
     }
 }
 

@@ -13,7 +13,7 @@ use http_body::Body;
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
-use kvorum_policy::membership::scale_down::Cause;
+use kvorum_policy::membership::scale_down::{Cause, Scale, Start};
 use kvorum_tls::{Settings, Tls};
 use serde_json::Value;
 use tokio::net::TcpStream;
@@ -57,17 +57,22 @@ impl ApiServer {
         Ok(ApiServer { host, port, credentials_dir: credentials_dir.to_owned() })
     }
 
-    /// The requested replicas of a StatefulSet in the pod's namespace. The caller limits the time.
-    pub(super) async fn replicas(&self, name: &str) -> Result<u32, ApiError> {
+    /// The requested pods of a StatefulSet in the pod's namespace. The caller limits the time.
+    ///
+    /// Only the StatefulSet itself has the first ordinal. Accounts that were set up before 0.5.0 may read only its subresource
+    /// `scale`.
+    pub(super) async fn scale(&self, name: &str) -> Result<Scale, ApiError> {
         let credentials = self.credentials().await?;
         let namespace = &credentials.namespace;
-        let path = format!("/apis/apps/v1/namespaces/{namespace}/statefulsets/{name}/scale");
-        let scale = self.get(&path, &credentials).await?;
-        // Zero is left out.
-        let replicas = scale["spec"].get("replicas").map_or(Some(0), Value::as_u64);
-        let replicas =
-            replicas.filter(|_| scale["kind"] == "Scale").and_then(|it| it.try_into().ok());
-        Ok(replicas.ok_or_else(|| io::Error::other("the API server's response is no Scale"))?)
+        let path = format!("/apis/apps/v1/namespaces/{namespace}/statefulsets/{name}");
+        let object = match self.get(&path, &credentials).await {
+            Err(ApiError::Status { status: StatusCode::FORBIDDEN, .. }) => {
+                self.get(&format!("{path}/scale"), &credentials).await?
+            }
+            object => object?,
+        };
+        let malformed = || io::Error::other("the API server's response is no StatefulSet or Scale");
+        Ok(parse_scale(name, &object).ok_or_else(malformed)?)
     }
 
     /// The zone of a node, if it has one. The caller limits the time.
@@ -150,6 +155,19 @@ impl Credentials {
     }
 }
 
+/// Reads a `StatefulSet` or a `Scale`. None for any other object.
+fn parse_scale(name: &str, object: &Value) -> Option<Scale> {
+    // Kubernetes leaves zeros out.
+    let number = |path| u32::try_from(object.pointer(path).map_or(Some(0), Value::as_u64)?).ok();
+    let replicas = number("/spec/replicas")?;
+    let (first, start) = match object["kind"].as_str()? {
+        "StatefulSet" => (number("/spec/ordinals/start")?, Start::Exact),
+        "Scale" => (0, Start::Unknown { has_extra_pods: number("/status/replicas")? > replicas }),
+        _ => return None,
+    };
+    Some(Scale { prefix: format!("{name}-"), ordinals: first..first.checked_add(replicas)?, start })
+}
+
 async fn read_body(mut body: Incoming) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     while let Some(frame) = poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await {
@@ -161,4 +179,27 @@ async fn read_body(mut body: Incoming) -> io::Result<Vec<u8>> {
         }
     }
     Ok(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_the_statefulset_itself_names_the_first_ordinal() {
+        let parse = |kind, spec, pod_count: u32| {
+            let object = json!({"kind": kind, "spec": spec, "status": {"replicas": pod_count}});
+            parse_scale("kv", &object).map(|scale| (scale.ordinals, scale.start))
+        };
+        let from = |start| json!({"replicas": 3, "ordinals": {"start": start}});
+        let unknown = |has_extra_pods| Start::Unknown { has_extra_pods };
+        assert_eq!(parse("StatefulSet", json!({"replicas": 3}), 3), Some((0..3, Start::Exact)));
+        assert_eq!(parse("StatefulSet", from(5), 3), Some((5..8, Start::Exact)));
+        assert_eq!(parse("StatefulSet", from(-1), 3), None);
+        assert_eq!(parse("Scale", json!({"replicas": 3}), 3), Some((0..3, unknown(false))));
+        assert_eq!(parse("Scale", json!({}), 3), Some((0..0, unknown(true))));
+        assert_eq!(parse("Status", json!({}), 0), None);
+    }
 }

@@ -184,6 +184,7 @@ impl Plan {
         profile.fault_interval *= 3;
         let faults = faults::draw(&profile, |bound| random.below(bound));
         let mix = Mix::draw(|bound| random.below(bound));
+        profile.switches.hides_first_ordinal = random.below(2) == 0;
         let cut = Cut { faults: (0..faults.len()).collect(), time: profile.time, mix };
         Plan { seed, profile, faults, mix, trial: None, cut }
     }

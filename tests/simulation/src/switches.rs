@@ -27,6 +27,8 @@ pub struct Switches {
     pub scales: bool,
     /// The autopilot restores a new cluster from a backup without keys. Only scripts set it.
     pub restores: bool,
+    /// The pods may read only the scale of their StatefulSet, and so not that its ordinals begin at 1.
+    pub hides_first_ordinal: bool,
     /// The members have a location for a witness. Only `--witness` sets it.
     pub witness: Option<LocationKind>,
     /// An administrator sets and deletes quotas that the clients' writes exceed.

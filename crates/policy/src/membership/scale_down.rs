@@ -5,6 +5,8 @@
 //!
 //! The signal is the same for a restart, and a member that gave up its vote at each restart could not help a quorum when it
 //! returns. So both decisions rest on the number of replicas, which each side reads for itself.
+//!
+//! The ordinals need not begin at 0. If the orchestrator does not tell where they begin, [`Scale::locate`] infers it from the pods.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -27,25 +29,67 @@ pub const LEAVE_TIME_MAX: Duration = Duration::from_secs(600);
 pub struct Scale {
     /// The beginning of their names, such as `kvorum-`.
     pub prefix: String,
-    /// Their ordinals. Empty for a cluster that is switched off as a whole.
+    /// Their ordinals. Empty for a cluster that is switched off as a whole. While `start` is unknown, only their number counts.
     pub ordinals: Range<u32>,
+    /// The source of the first ordinal.
+    pub start: Start,
+}
+
+/// The source of the first ordinal of a [`Scale`].
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Start {
+    /// The orchestrator has named it.
+    Exact,
+    /// It is inferred from the pods, and may really be lower.
+    AtMost,
+    /// The orchestrator has told only numbers of pods.
+    Unknown {
+        /// True if more pods exist than are requested, as in a shrink and never in a restart.
+        has_extra_pods: bool,
+    },
 }
 
 impl Scale {
-    /// True if the orchestrator stops the member of this name for good.
-    pub fn is_surplus(&self, name: &str) -> bool {
-        let ordinal = name.strip_prefix(&self.prefix).and_then(|it| it.parse::<u32>().ok());
-        !self.ordinals.is_empty() && ordinal.is_some_and(|it| it >= self.ordinals.end)
+    /// Infers an unknown first ordinal. `initial_names` are those of `--initial-cluster`.
+    ///
+    /// A pod that runs and is not stopping is one of the requested pods, so the ordinals begin there or lower. A pod that is down
+    /// proves nothing, because the first ordinal may have been raised past it. Such pods count only while extra pods exist, so that
+    /// a shrink works although the first pod is down.
+    pub fn locate<'a>(
+        self,
+        replicas: &'a [Replica],
+        initial_names: impl Iterator<Item = &'a str>,
+    ) -> Scale {
+        let Start::Unknown { has_extra_pods } = self.start else { return self };
+        let pods = replicas.iter().filter(|it| has_extra_pods || (it.answers && !it.is_stopping));
+        let names = pods.map(|it| pod_name(&it.member));
+        let names = names.chain(initial_names.filter(|_| has_extra_pods));
+        let Some(first) = names.filter_map(|name| self.ordinal(name)).min() else { return self };
+        let end = first.saturating_add(self.ordinals.end - self.ordinals.start);
+        Scale { ordinals: first..end, start: Start::AtMost, ..self }
     }
 
-    /// True if a listed member is surplus. One that has joined has no name until it starts, but its host has the name of its pod.
-    fn is_surplus_member(&self, member: &Member) -> bool {
-        let host = member
-            .peer_urls
-            .first()
-            .and_then(|url| url.split_once("://")?.1.split(['.', ':']).next());
-        self.is_surplus(host.filter(|_| member.name.is_empty()).unwrap_or(&member.name))
+    /// True if the orchestrator stops the member of this name for good.
+    pub fn is_surplus(&self, name: &str) -> bool {
+        let is_outside = |ordinal: u32| match self.start {
+            Start::Exact => !self.ordinals.contains(&ordinal),
+            Start::AtMost => ordinal >= self.ordinals.end,
+            Start::Unknown { .. } => false,
+        };
+        !self.ordinals.is_empty() && self.ordinal(name).is_some_and(is_outside)
     }
+
+    /// None for a member that is no pod of this set.
+    fn ordinal(&self, name: &str) -> Option<u32> {
+        name.strip_prefix(&self.prefix)?.parse().ok()
+    }
+}
+
+/// The name of a listed member's pod. One that has joined has no name until it starts, but its host has the name of its pod.
+fn pod_name(member: &Member) -> &str {
+    let url = member.peer_urls.first();
+    let host = url.and_then(|url| url.split_once("://")?.1.split(['.', ':']).next());
+    host.filter(|_| member.name.is_empty()).unwrap_or(&member.name)
 }
 
 /// The reason why the scale is not known.
@@ -130,6 +174,8 @@ pub struct Facts {
 pub struct Replica {
     /// Its row in the member list.
     pub member: Member,
+    /// True if it has answered its last probe.
+    pub answers: bool,
     /// True if it answers, and has the recent entries.
     pub keeps_up: bool,
     /// True if it has reported the signal to stop.
@@ -160,7 +206,7 @@ pub enum Step {
 
 /// The next step towards `scale`.
 pub fn decide(facts: &Facts, scale: &Scale) -> Step {
-    let is_surplus = |replica: &Replica| scale.is_surplus_member(&replica.member);
+    let is_surplus = |replica: &Replica| scale.is_surplus(pod_name(&replica.member));
     if !facts.replicas.iter().any(is_surplus) {
         return Step::Done;
     }
@@ -194,7 +240,7 @@ mod tests {
     use super::*;
 
     fn scale(replicas: u32) -> Scale {
-        Scale { prefix: "kv-".to_owned(), ordinals: 0..replicas }
+        Scale { prefix: "kv-".to_owned(), ordinals: 0..replicas, start: Start::Exact }
     }
 
     /// One letter for each member, whose id and ordinal are its position. `V` is a voter, `S` one that stops, and `X` a leader
@@ -209,6 +255,7 @@ mod tests {
                 is_learner: "Ll".contains(letter),
                 is_observer: false,
             },
+            answers: !"dnl".contains(letter),
             keeps_up: letter.is_ascii_uppercase(),
             is_stopping: "SX".contains(letter),
             is_unresponsive: "dnl".contains(letter),
@@ -259,6 +306,44 @@ mod tests {
         member.has_started = false;
         member.peer_urls = vec!["http://10.0.0.4:2380".to_owned()];
         assert_eq!(decide(&facts, &scale(3)), Step::Remove(MemberId(3)));
+    }
+
+    /// The ordinals of the surplus members. A `-` in `letters` is an ordinal without a member.
+    fn surplus(letters: &str, scale: Scale, initial_names: &[&str]) -> Vec<u64> {
+        let mut replicas = facts(letters).replicas;
+        replicas.retain(|it| letters.as_bytes()[it.member.id.0 as usize] != b'-');
+        let scale = scale.locate(&replicas, initial_names.iter().copied());
+        let members = replicas.iter().map(|it| &it.member);
+        members.filter(|it| scale.is_surplus(&it.name)).map(|it| it.id.0).collect()
+    }
+
+    #[test]
+    fn members_on_both_sides_of_the_requested_ordinals_are_surplus() {
+        assert_eq!(surplus("-VVS", Scale { ordinals: 1..4, ..scale(0) }, &[]), [0; 0]);
+        assert_eq!(surplus("SVVVS", Scale { ordinals: 1..4, ..scale(0) }, &[]), [0, 4]);
+    }
+
+    /// Regression: the ordinals were taken to begin at 0, so a restart of the last pod removed its member.
+    #[test]
+    fn an_unknown_first_ordinal_is_inferred_from_the_pods() {
+        let cases: [(&str, &str, bool, &[u64]); 9] = [
+            ("a restart", "-VVS", false, &[]),
+            ("all restart", "---SSS", false, &[]),
+            ("a restart while the first pod is down", "dVS", false, &[]),
+            ("a restart after the first ordinal was raised", "ddVVS", false, &[]),
+            ("a shrink", "VVVSS", true, &[3, 4]),
+            ("a shrink at other ordinals", "--VVVSS", true, &[5, 6]),
+            ("a shrink while the first pod is down", "dVVSS", true, &[3, 4]),
+            ("the surplus pods were killed", "-VVVdd", false, &[4, 5]),
+            ("and the first pod is down", "dVVdd", false, &[4]),
+        ];
+        let unknown =
+            |has_extra_pods| Scale { start: Start::Unknown { has_extra_pods }, ..scale(3) };
+        for (name, letters, has_extra_pods, expected) in cases {
+            assert_eq!(surplus(letters, unknown(has_extra_pods), &[]), expected, "{name}");
+        }
+        assert_eq!(surplus("-VVSS", unknown(true), &["kv-0"]), [3, 4], "the first was removed");
+        assert_eq!(surplus("-VVS", unknown(false), &["kv-0"]), [0; 0], "an outdated list");
     }
 
     #[test]

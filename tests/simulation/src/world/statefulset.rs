@@ -14,7 +14,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use kvorum_consensus::{Autopilot, FatalError, Orchestrator};
-use kvorum_policy::membership::scale_down::{Cause, Scale, ScaleError};
+use kvorum_policy::membership::scale_down::{Cause, Scale, ScaleError, Start};
 use kvorum_types::MemberId;
 use openraft_rt::AsyncRuntime;
 
@@ -61,6 +61,7 @@ impl Orchestrator for World {
     fn scale(&self) -> BoxFuture<'_, Result<Scale, ScaleError>> {
         let reading = async {
             let StatefulSet { replicas, api_down_until, .. } = self.state().statefulset;
+            let has_extra_pods = self.machines().iter().any(|id| id.0 > replicas);
             self.sleep(Duration::from_millis(self.random(300))).await;
             if self.now() < api_down_until {
                 // An API server that starts refuses requests until it has loaded the permissions.
@@ -68,8 +69,12 @@ impl Orchestrator for World {
                 let cause = if is_starting { Cause::Denied } else { Cause::Unavailable };
                 return Err(ScaleError { message: "it is down".to_owned(), cause });
             }
-            let end = u32::try_from(replicas + 1).expect("a few replicas");
-            Ok(Scale { prefix: "m".to_owned(), ordinals: 1..end })
+            let count = u32::try_from(replicas).expect("a few replicas");
+            let (first, start) = match self.profile().switches.hides_first_ordinal {
+                true => (0, Start::Unknown { has_extra_pods }),
+                false => (1, Start::Exact),
+            };
+            Ok(Scale { prefix: "m".to_owned(), ordinals: first..first + count, start })
         };
         reading.boxed()
     }

@@ -1,4 +1,4 @@
-//! Answers the two requests that members send to the API server of Kubernetes. `make helm` uses a real one.
+//! Answers the requests that members send to the API server of Kubernetes. `make helm` uses a real one.
 
 use std::io;
 use std::sync::{Arc, Mutex};
@@ -14,9 +14,19 @@ pub struct ApiServer {
     files: Node,
     port: u16,
     tls: Tls,
-    replicas: Mutex<usize>,
+    set: Mutex<StatefulSet>,
     /// The number of requests that are still to be refused.
     refusals: Mutex<usize>,
+}
+
+#[derive(Clone, Copy, Default)]
+struct StatefulSet {
+    replicas: usize,
+    first_ordinal: usize,
+    /// The number of pods that exist.
+    pod_count: usize,
+    /// True if the pods' account may read only the subresource `scale`.
+    is_scale_only: bool,
 }
 
 impl ApiServer {
@@ -33,7 +43,7 @@ impl ApiServer {
             files,
             port,
             tls,
-            replicas: Mutex::default(),
+            set: Mutex::default(),
             refusals: Mutex::default(),
         });
         server.set_token("valid");
@@ -56,7 +66,20 @@ impl ApiServer {
     }
 
     pub fn set_replicas(&self, replicas: usize) {
-        *self.replicas.lock().unwrap() = replicas;
+        self.set.lock().unwrap().replicas = replicas;
+    }
+
+    pub fn set_first_ordinal(&self, ordinal: usize) {
+        self.set.lock().unwrap().first_ordinal = ordinal;
+    }
+
+    pub fn set_pod_count(&self, count: usize) {
+        self.set.lock().unwrap().pod_count = count;
+    }
+
+    /// Gives the pods the Role of the chart of 0.4.0.
+    pub fn allow_scale_only(&self) {
+        self.set.lock().unwrap().is_scale_only = true;
     }
 
     /// Refuses some requests, as a server does that has just started.
@@ -80,15 +103,27 @@ impl ApiServer {
         let mut stream = BufReader::new(self.tls.accept(socket).await?);
         let mut head = String::new();
         while stream.read_line(&mut head).await? > "\r\n".len() {}
+        let set = *self.set.lock().unwrap();
         let (status, body) = match head.split(' ').nth(1).unwrap_or_default() {
             _ if !head.contains("Bearer valid\r\n") || self.takes_refusal() => {
                 (403, json!({"message": "no role allows this"}))
             }
-            "/apis/apps/v1/namespaces/stores/statefulsets/my-kv/scale" => {
-                match *self.replicas.lock().unwrap() {
-                    0 => (200, json!({"kind": "Scale", "spec": {}})),
-                    replicas => (200, json!({"kind": "Scale", "spec": {"replicas": replicas}})),
+            "/apis/apps/v1/namespaces/stores/statefulsets/my-kv" if set.is_scale_only => {
+                (403, json!({"message": "the role allows only the scale"}))
+            }
+            "/apis/apps/v1/namespaces/stores/statefulsets/my-kv" => {
+                let mut spec = json!({"replicas": set.replicas});
+                if set.first_ordinal > 0 {
+                    spec["ordinals"] = json!({"start": set.first_ordinal});
                 }
+                (200, json!({"kind": "StatefulSet", "spec": spec}))
+            }
+            "/apis/apps/v1/namespaces/stores/statefulsets/my-kv/scale" => {
+                let spec = match set.replicas {
+                    0 => json!({}),
+                    replicas => json!({"replicas": replicas}),
+                };
+                (200, json!({"kind": "Scale", "spec": spec, "status": {"replicas": set.pod_count}}))
             }
             "/api/v1/nodes/n1" => {
                 (200, json!({"metadata": {"labels": {"topology.kubernetes.io/zone": "east"}}}))

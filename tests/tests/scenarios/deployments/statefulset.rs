@@ -16,8 +16,8 @@ struct Pods {
     running: BTreeMap<usize, Process>,
     slots: Vec<Slot>,
     api: Arc<ApiServer>,
-    /// The number of pods in `--initial-cluster`.
-    listed_count: usize,
+    /// The pods in `--initial-cluster`.
+    listed: Range<usize>,
 }
 
 /// The volume and the addresses of an ordinal.
@@ -36,12 +36,12 @@ impl Pods {
         let slot = |_| Slot { node: Node::new(), client: Port::reserve(), peer: Port::reserve() };
         let api = ApiServer::start().await;
         api.set_replicas(replicas);
-        Pods { running: BTreeMap::new(), slots: (0..5).map(slot).collect(), api, listed_count: 3 }
+        Pods { running: BTreeMap::new(), slots: (0..5).map(slot).collect(), api, listed: 0..3 }
     }
 
     fn start(&mut self, ordinals: Range<usize>, extra_flags: &str) {
         let entry = |it: usize| format!("my-kv-{it}={}", url(&self.slots[it].peer));
-        let listed = Vec::from_iter((0..self.listed_count).map(entry)).join(",");
+        let listed = Vec::from_iter(self.listed.clone().map(entry)).join(",");
         for ordinal in ordinals {
             let Slot { node, client, peer } = &self.slots[ordinal];
             let [client, peer] = [client, peer].map(url);
@@ -72,7 +72,7 @@ impl Pods {
     }
 
     fn client(&self) -> Client {
-        Client::new(Config::new([url(&self.slots[0].client)])).unwrap()
+        Client::new(Config::new([url(&self.slots[self.listed.start].client)])).unwrap()
     }
 
     /// Waits until these pods are the voters and have started, and returns their ids.
@@ -142,7 +142,7 @@ impl Pods {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_majority_leaves_at_once_and_joins_again_on_its_old_volumes() {
-    let mut pods = Pods { listed_count: 5, ..Pods::new(5).await };
+    let mut pods = Pods { listed: 0..5, ..Pods::new(5).await };
     pods.start(0..5, "--autopilot-voters=7");
     let ids = pods.await_voters(&[0, 1, 2, 3, 4]).await;
     pods.kill(4);
@@ -152,7 +152,7 @@ async fn a_majority_leaves_at_once_and_joins_again_on_its_old_volumes() {
     eventually("a write", async || pods.client().put("key", "value").await).await;
 
     pods.api.set_replicas(3);
-    pods.listed_count = 3;
+    pods.listed = 0..3;
     pods.start(1..3, "");
     let grown = pods.await_voters(&[0, 1, 2]).await;
     assert_ne!(grown[1], ids[1]);
@@ -165,6 +165,50 @@ async fn a_majority_leaves_at_once_and_joins_again_on_its_old_volumes() {
     pods.start(0..3, "");
     assert_eq!(pods.await_voters(&[0, 1, 2]).await, grown);
     assert!(pods.client().get("key").await.unwrap().is_some());
+}
+
+/// Restarts the last of the pods 2 to 4, and then shrinks the set to its first pod.
+async fn assert_ordinals_may_begin_at_two(mut pods: Pods) {
+    pods.listed = 2..5;
+    pods.api.set_first_ordinal(2);
+    pods.api.set_pod_count(3);
+    pods.start(2..5, "");
+    let ids = pods.await_voters(&[2, 3, 4]).await;
+    pods.delete(4..5);
+    assert_eq!(pods.client().member_list(false).await.unwrap().members.len(), 3);
+    fs::remove_file(pods.slots[4].node.path("log")).unwrap();
+    pods.start(4..5, "");
+    log_when_ready(&pods.running[&4]).await;
+    assert_eq!(pods.await_voters(&[2, 3, 4]).await, ids);
+
+    pods.api.set_replicas(1);
+    pods.delete(3..5);
+    assert_eq!(pods.await_voters(&[2]).await, ids[..1]);
+}
+
+/// Regression: the ordinals were taken to begin at 0, so a restart removed the member.
+#[tokio::test(flavor = "multi_thread")]
+async fn ordinals_need_not_begin_at_zero() {
+    assert_ordinals_may_begin_at_two(Pods::new(3).await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ordinals_need_not_begin_at_zero_for_an_account_that_reads_only_the_scale() {
+    let pods = Pods::new(3).await;
+    pods.api.allow_scale_only();
+    assert_ordinals_may_begin_at_two(pods).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pods_below_a_raised_first_ordinal_leave() {
+    let mut pods = Pods::new(3).await;
+    pods.start(0..3, "");
+    let ids = pods.await_voters(&[0, 1, 2]).await;
+    pods.api.set_first_ordinal(2);
+    pods.api.set_replicas(1);
+    pods.delete(0..2);
+    pods.listed = 2..3;
+    assert_eq!(pods.await_voters(&[2]).await, ids[2..]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -239,7 +283,7 @@ async fn spares_get_the_votes_of_surplus_pods() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_empty_pod_bootstraps_no_second_cluster_while_unlisted_pods_are_unresponsive() {
-    let mut pods = Pods { listed_count: 1, ..Pods::new(1).await };
+    let mut pods = Pods { listed: 0..1, ..Pods::new(1).await };
     pods.start(0..1, "--autopilot-voters=7");
     eventually("a write", async || pods.client().put("key", "value").await).await;
     pods.api.set_replicas(3);

@@ -91,7 +91,7 @@ impl<E: Environment> Pilot<E> {
                     error = error.message,
                     suppressed,
                     "autopilot: cannot read the replicas of the StatefulSet; do not lower them until this pod may get \
-                     statefulsets/scale"
+                     its StatefulSet"
                 );
             }
             E::sleep(RETRY_INTERVAL).await;

@@ -25,6 +25,7 @@ impl<E: Environment> Pilot<E> {
         let since = self.raft.now();
         let mut last = StopStep::Retry;
         while let Some(scale) = self.read_scale(Duration::ZERO).await {
+            let scale = scale.map(|scale| self.locate(scale));
             let waited = self.raft.now().saturating_sub(since);
             let has_read_scale = self.has_read_scale();
             let member = Stopping { name: &autopilot.name, waited, last, has_read_scale };
@@ -55,7 +56,13 @@ impl<E: Environment> Pilot<E> {
         if !self.raft.leads() || !self.replicas().iter().any(Replica::is_departing) {
             return None;
         }
-        self.read_scale(READ_INTERVAL).await?.ok()
+        Some(self.locate(self.read_scale(READ_INTERVAL).await?.ok()?))
+    }
+
+    /// Infers the first ordinal, if the orchestrator has not named it.
+    fn locate(&self, scale: Scale) -> Scale {
+        let initial = self.raft.settings.autopilot.iter().flat_map(|it| it.listed.keys());
+        scale.locate(&self.replicas(), initial.map(String::as_str))
     }
 
     /// Takes the next step towards `scale`, and returns it.
@@ -90,11 +97,13 @@ impl<E: Environment> Pilot<E> {
 
     fn replicas(&self) -> Vec<Replica> {
         let election_timeout = self.raft.election_timeout();
+        let reachable = self.health.reachable();
         let replica = |member: Member| {
             let id = member.id;
             let downtime = self.health.peer_health.downtimes.with_quorum(id);
             Replica {
                 member,
+                answers: self.raft.is_me(id) || reachable.contains(&id),
                 keeps_up: self.raft.is_me(id) || self.raft.keeps_up(id, election_timeout),
                 is_stopping: self.health.deployment_of(id).is_stopping,
                 is_unresponsive: downtime.time >= UNRESPONSIVE_ELECTIONS * election_timeout,

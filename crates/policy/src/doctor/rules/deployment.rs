@@ -32,7 +32,7 @@ pub(crate) fn check(facts: &Facts, findings: &mut Findings) {
             "cannot read the replicas of its StatefulSet, so lowering them may end the quorum: {error}"
         );
         let remedy =
-            "let the pod reach the API server, and its service account get statefulsets/scale";
+            "let the pod reach the API server, and its service account get its StatefulSet";
         findings.add(Warning, "scale-unreadable", Some(member), evidence, remedy);
     }
 }
