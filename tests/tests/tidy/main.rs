@@ -5,18 +5,20 @@
 //!  every Cargo.toml -> Manifest ----------------------------> manifests, publishing
 //!  every text file -----------------------------------------> text, addresses, versions, links
 //!  all Sources, and the pages that quote their messages ----> logs
+//!  all Sources, and the tables of the architecture ---------> determinism
 //! ```
 //!
 //! A rule is a function from a file to findings; a finding names the file, the line and the remedy. Each rule has tests
 //! that it reports a bad sample and accepts a good one, so that a broken rule is noticed. Exceptions from a rule (the
 //! allowed dependencies, the third-party crates, the files that parse bytes) are in a table in its module.
 //!
-//! A Rust file with `@generated` in its first line is checked only as a text file.
+//! A Rust file with `@generated` in its first line is checked only as a text file, and for determinism.
 //!
 //! Not checked here, because cargo does it better: formatting, clippy's lints, missing documentation, unsafe code.
 
 mod addresses;
 mod circles;
+mod determinism;
 mod links;
 mod logs;
 mod manifests;
@@ -66,6 +68,7 @@ fn the_tree_is_tidy() {
     let files = files(&root);
     let mut findings = BTreeSet::new();
     let mut sources = Vec::new();
+    let mut generated = Vec::new();
     let mut manifests = Vec::new();
     let mut tree = links::Tree::new();
     for path in &files {
@@ -77,8 +80,9 @@ fn the_tree_is_tidy() {
         findings.extend(text::names_nothing_outside(path, &content));
         findings.extend(addresses::check(path, &content));
         findings.extend(versions::check(path, &content));
-        if path.ends_with(".rs") && !source::is_generated(&content) {
+        if path.ends_with(".rs") {
             match Source::parse(path, content) {
+                Ok(source) if source::is_generated(&source.text) => generated.push(source),
                 Ok(source) => sources.push(source),
                 Err(finding) => _ = findings.insert(finding),
             }
@@ -99,6 +103,8 @@ fn the_tree_is_tidy() {
         findings.extend(text::docs_name_the_thing(source));
     }
     findings.extend(circles::check(&sources));
+    let architecture = std::fs::read_to_string(root.join(determinism::PAGE)).unwrap_or_default();
+    findings.extend(determinism::check(&architecture, sources.iter().chain(&generated)));
     for manifest in &manifests {
         findings.extend(manifests::check(manifest));
         findings.extend(publishing::check_internal(manifest, &sources));

@@ -6,7 +6,7 @@
 use crate::Finding;
 use crate::source::Source;
 
-/// Crates that are driven by step functions: no clock, no thread, no file access except through `disk`.
+/// Crates that are driven by step functions, and reach files only through `disk`.
 const STEPPED_CRATES: [&str; 13] = [
     "crates/auth",
     "crates/consensus",
@@ -154,7 +154,7 @@ pub fn check(source: &Source) -> Vec<Finding> {
     findings.extend(no_unbounded_channel(source));
     findings.extend(only_disk_makes_durable(source));
     findings.extend(engines_stay_in_their_place(source));
-    findings.extend(stepped_crates_stay_stepped(source));
+    findings.extend(stepped_crates_open_no_files(source));
     if PARSING_FILES.contains(&source.path.as_str()) {
         findings.extend(foreign_bytes_never_panic(source));
     }
@@ -238,14 +238,14 @@ fn engines_stay_in_their_place(source: &Source) -> Vec<Finding> {
     findings
 }
 
-fn stepped_crates_stay_stepped(source: &Source) -> Vec<Finding> {
+fn stepped_crates_open_no_files(source: &Source) -> Vec<Finding> {
     let folder = source.package_folder();
     let is_built_in =
         source.path.strip_prefix(folder).is_some_and(|rest| rest.starts_with("/src/"));
     if !STEPPED_CRATES.contains(&folder) || !is_built_in {
         return Vec::new();
     }
-    let mut findings = forbid(
+    forbid(
         source,
         &[
             &["std", "::", "fs"],
@@ -254,20 +254,7 @@ fn stepped_crates_stay_stepped(source: &Source) -> Vec<Finding> {
             &["File", "::", "open"],
         ],
         "this crate reaches files through crates/disk only",
-    );
-    if folder != CONSENSUS {
-        let patterns: [&[&str]; 5] = [
-            &["thread", "::", "spawn"],
-            &["thread", "::", "Builder"],
-            &["Instant", "::", "now"],
-            &["SystemTime", "::", "now"],
-            &["thread", "::", "sleep"],
-        ];
-        let what =
-            "no clock and no thread here: take the time as an argument, offer a step function";
-        findings.extend(forbid(source, &patterns, what));
-    }
-    findings
+    )
 }
 
 /// Forbids unwrap, expect, indexing and narrowing `as`: each would turn damage into a panic or a wrong value.
@@ -368,9 +355,9 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_a_thread_or_a_file_in_a_stepped_crate_is_found() {
-        let bad = "fn a() {\n std::thread::spawn(b);\n Instant::now();\n std::fs::read(p);\n}\n";
-        assert_eq!(lines("crates/wal/src/a.rs", bad), [2, 3, 4]);
+    fn a_file_in_a_stepped_crate_is_found() {
+        let bad = "fn a() {\n std::fs::read(p);\n}\n";
+        assert_eq!(lines("crates/wal/src/a.rs", bad), [2]);
         assert!(lines("server/src/a.rs", bad).is_empty());
     }
 
