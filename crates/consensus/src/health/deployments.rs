@@ -30,6 +30,8 @@ pub(crate) struct Deployments {
     pub(crate) own: Mutex<Deployment>,
     /// True if this member's program starts it again after its removal.
     pub(crate) restarts_after_removal: AtomicBool,
+    /// A member at a listed URL, if all running ones have accepted this member's token and secret in the last trial.
+    pub(crate) join_accepted_by: Mutex<Option<MemberId>>,
     reported: Mutex<BTreeMap<MemberId, Deployment>>,
 }
 
@@ -39,6 +41,7 @@ impl Deployments {
         Deployments {
             own: Mutex::new(own),
             restarts_after_removal: AtomicBool::new(false),
+            join_accepted_by: Mutex::default(),
             reported: Mutex::default(),
         }
     }
@@ -73,14 +76,11 @@ impl Deployments {
 }
 
 impl<E: Environment> Health<E> {
-    /// True if this member would rejoin by itself after its removal: it is started again, and a member answers at one of the URLs
-    /// that it then asks.
+    /// True if this member would rejoin by itself after its removal: it is started again, and a running member accepts its request.
     pub(crate) fn can_rejoin(&self) -> bool {
-        let Some(autopilot) = &self.raft.settings.autopilot else { return false };
-        let members = self.raft.reader.members();
-        let mut reachable = members.iter().filter(|it| self.peer_health.is_reachable(it.id));
+        let accepted_by = *self.deployments.join_accepted_by.lock();
         self.deployments.restarts_after_removal.load(Ordering::Relaxed)
-            && reachable.any(|member| autopilot.others().any(|url| member.peer_urls.contains(url)))
+            && accepted_by.is_some_and(|peer| self.peer_health.is_reachable(peer))
     }
 
     /// The report of this member or of another.

@@ -1,5 +1,7 @@
 //! The autopilot keeps the voters spread over their zones.
 
+use std::time::Duration;
+
 use kvorum_testkit::{Cluster, eventually};
 
 /// Three voters with these flags, and a spare with the last.
@@ -54,4 +56,27 @@ async fn the_voter_with_the_lower_priority_gives_way_and_rejoins_as_a_spare() {
     let cluster = start([&["--zone=a"], &preferred, &["--zone=b"], &["--zone=c"]]).await;
     wait_for_roles(&cluster, |voters, spares| (voters, spares) == ("m1 m2 m3", "m0")).await;
     assert!(eventually("a read", async || cluster.endpoint(0).get("key").await).await.is_some());
+}
+
+/// Member 0 has the lower priority, and would go first. During a rotation of the secret, its peers would not let it in again.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_voter_with_another_secret_keeps_its_vote_until_the_rotation_is_complete() {
+    let preferred = ["--zone=a", "--leader-priority=2"];
+    let mut cluster = start([&["--zone=a"], &preferred, &["--zone=b"], &[]]).await;
+    wait_for_roles(&cluster, |voters, spares| (voters, spares) == ("m0 m1 m2", "m3")).await;
+    let secret = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&secret, "another secret for tests only").unwrap();
+    cluster.kill(0);
+    let secret_flag = format!("--autopilot-secret-file={}", secret.path().display());
+    cluster.launch_with(0, &["--zone=a", &secret_flag]);
+    cluster.kill(3);
+    cluster.launch_with(3, &["--zone=c"]);
+    cluster.wait_ready(3).await;
+    // Twice the time for which all members must be healthy before a swap.
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    wait_for_roles(&cluster, |voters, spares| (voters, spares) == ("m0 m1 m2", "m3")).await;
+
+    cluster.kill(0);
+    cluster.launch_with(0, &["--zone=a"]);
+    wait_for_roles(&cluster, |voters, spares| (voters, spares) == ("m1 m2 m3", "m0")).await;
 }

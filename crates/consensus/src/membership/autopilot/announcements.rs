@@ -6,7 +6,7 @@
 //!
 //! | at the URL is | result |
 //! |---|---|
-//! | a newcomer | It takes part in no bootstrap, and knows where to ask (`member::directory::newcomer`) |
+//! | an empty member | It takes part in no bootstrap, and knows where to ask (`member::lifecycle::starting`) |
 //! | a member whose id this one does not know | It says whether this member was removed. No other connection can, because a member accepts only calls to its own id |
 //!
 //! An announcement needs the proof of a join, so a cluster with another token or secret may take an address over.
@@ -14,6 +14,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use futures_util::future::join_all;
 use kvorum_policy::membership::tls_switch::address_of;
 use kvorum_proto::peer::join_reply::Outcome;
 use kvorum_proto::peer::{FormerIdentity, JoinDeferral, Newcomer};
@@ -26,6 +27,9 @@ use crate::environment::{Autopilot, Environment};
 
 /// The number of announcements to a URL in an election timeout, which is the time that a newcomer waits for one.
 const ANNOUNCEMENTS_PER_ELECTION: u32 = 2;
+
+/// The number of election timeouts between two trials of whether this member could rejoin.
+const TRIAL_ELECTIONS: u32 = 5;
 
 /// The member that has last answered at each URL. The settings may list a member under another URL than its own.
 type Answerers = BTreeMap<String, MemberId>;
@@ -61,6 +65,26 @@ impl<E: Environment> Pilot<E> {
                 });
             }
             E::sleep(interval).await;
+        }
+    }
+
+    /// Tries regularly whether this voter could rejoin, while a spare could take its vote. An announcement needs the same token and
+    /// secret as a join, and these differ between members during a rotation.
+    pub(super) async fn try_rejoining(self: Arc<Self>, autopilot: Autopilot) {
+        loop {
+            let members = self.raft.reader.members();
+            let has_spare = members.iter().any(|it| it.is_learner && !it.is_observer);
+            let is_needed = has_spare && self.raft.has_vote(self.raft.id);
+            let reachable = self.health.reachable();
+            let peers = members.iter().filter(|it| is_needed && reachable.contains(&it.id));
+            let urls = peers.flat_map(|it| &it.peer_urls);
+            let listed = urls.filter(|url| autopilot.others().any(|listed| listed == *url));
+            let trials = listed.map(|url| self.announce(url, self.announcement(&autopilot)));
+            // Any of these members may be the leader that has to accept the request.
+            let answers: Option<Vec<MemberId>> = join_all(trials).await.into_iter().collect();
+            let accepted_by = answers.and_then(|ids| ids.first().copied());
+            *self.health.deployments.join_accepted_by.lock() = accepted_by;
+            self.raft.pause(TRIAL_ELECTIONS * self.raft.election_timeout()).await;
         }
     }
 

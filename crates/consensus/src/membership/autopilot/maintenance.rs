@@ -26,6 +26,7 @@ impl<E: Environment> Pilot<E> {
         self.raft.spawn(self.clone().remember_members(autopilot.clone()));
         self.raft.spawn(self.clone().run_maintenance(autopilot.clone()));
         self.raft.spawn(self.clone().keep_address_listed(autopilot.clone()));
+        self.raft.spawn(self.clone().try_rejoining(autopilot.clone()));
     }
 
     pub(super) async fn run_maintenance(self: Arc<Self>, autopilot: Autopilot) {
