@@ -99,7 +99,7 @@ fn a_member_that_was_away_waits_for_the_holder_whatever_happens_to_the_record() 
 }
 
 #[test]
-fn a_member_whose_file_is_damaged_trusts_no_record_until_its_peer_has_answered() {
+fn a_member_whose_file_is_damaged_trusts_no_record_until_it_has_caught_up() {
     simulate_with(2, async |mut cluster, holder, away| {
         let location = cluster.network.location();
         let (id, free) = location.records()[0];
@@ -116,8 +116,9 @@ fn a_member_whose_file_is_damaged_trusts_no_record_until_its_peer_has_answered()
         assert_waits(cluster.node(away), "member/witness is damaged").await;
         cluster.restart(holder, newest).await;
         assert_eq!(cluster.node(away).get("key").await.as_deref(), Some("only copy"));
-        wait_for_new_witness(&cluster, id.0).await;
-        assert!(stale.contents(&file).unwrap().ends_with(b"\n"), "the file is written anew");
+        wait_until_whole(&cluster).await;
+        let is_rewritten = || stale.contents(&file).is_ok_and(|text| text.ends_with(b"\n"));
+        eventually("the file is written anew", is_rewritten).await;
         cluster
     });
 }

@@ -56,13 +56,8 @@ impl<E: Environment> WitnessTasks<E> {
     pub(super) fn update_facts(&self) {
         let ban = self.ban();
         let id = self.raft.witness_id();
-        let was_unknown = self.raft.witness.knowledge.lock().is_unknown;
-        // Raft reports its voters a moment after the start, and an empty set would count as a quorum.
-        let is_unknown = was_unknown && (self.raft.voters().is_empty() || !self.reaches_quorum());
-        let ban = ban.or(is_unknown.then_some(Fault::DamagedFile));
         let mut knowledge = self.raft.witness.knowledge.lock();
-        // The answers of a quorum of members have brought the newest record that any of them has seen.
-        knowledge.is_unknown = is_unknown;
+        let ban = ban.or(knowledge.is_unknown.then_some(Fault::DamagedFile));
         if let Some(id) = id {
             knowledge.select(id);
         }
@@ -72,10 +67,17 @@ impl<E: Environment> WitnessTasks<E> {
         }
     }
 
-    /// True if this member and the peers that answer it are a quorum without the witness.
-    fn reaches_quorum(&self) -> bool {
-        let reachable = self.health.reachable();
-        self.raft.is_quorum_of_members(|id| self.raft.is_me(id) || reachable.contains(&id))
+    /// Ends the ban of a member whose file is damaged, once it has caught up with a leader.
+    ///
+    /// The file keeps a member that lacks writes from trusting an older record. The peers' answers cannot replace it, because a
+    /// holder that is killed may not have saved its own hold. After a read barrier, this member lacks no write.
+    pub(super) async fn recover_from_damaged_file(self: Arc<Self>) {
+        while self.raft.witness.knowledge.lock().is_unknown {
+            if self.writer.reads.barrier().await.is_ok() {
+                self.raft.witness.knowledge.lock().is_unknown = false;
+            }
+            E::sleep(self.raft.heartbeat_interval()).await;
+        }
     }
 
     /// With the witness, one member is a quorum. So it must not be a copy, or one that its cluster has left behind.
@@ -142,10 +144,10 @@ impl<E: Environment> WitnessTasks<E> {
             self.raft.witness.knowledge.lock().refusal = None;
             return None;
         }
-        if self.reaches_quorum() {
+        let reachable = self.health.reachable();
+        if self.raft.is_quorum_of_members(|id| self.raft.is_me(id) || reachable.contains(&id)) {
             return None;
         }
-        let reachable = self.health.reachable();
         let is_away = |id: &MemberId| !self.raft.is_me(*id) && !reachable.contains(id);
         if let Some(holder) = self.raft.witness.holder().filter(is_away) {
             let members = self.raft.reader.members();

@@ -50,6 +50,7 @@ impl<E: Environment> WitnessTasks<E> {
         self.raft.spawn(self.clone().run_checks(settings.check_interval));
         self.raft.spawn(self.clone().run_reports());
         self.raft.spawn(self.clone().save_commits());
+        self.raft.spawn(self.clone().recover_from_damaged_file());
     }
 
     /// Saves the commit position when writes pause. An older disk may lead with the witness, and must not truncate the last write.
