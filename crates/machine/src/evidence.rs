@@ -5,6 +5,7 @@
 
 use std::path::Path;
 
+use bytes::Bytes;
 use kvorum_disk::Disk;
 
 use crate::checkpoint::{Manifest, manifest_files, old_checkpoint_files};
@@ -33,6 +34,12 @@ impl LogEvidence {
         };
         let synced = manifest.filter(|manifest| manifest.is_in_log);
         Ok(LogEvidence { has_state, synced_index: synced.map(|synced| synced.info.position.index) })
+    }
+
+    /// The Raft membership in the newest manifest below `dir`, in openraft's encoding. None if there is no intact one.
+    pub fn membership(disk: &dyn Disk, dir: &Path) -> Option<Bytes> {
+        let (_, path) = manifest_files(disk, &Layout { dir: dir.to_owned() }).ok()?.pop()?;
+        Some(Manifest::read(disk, &path).ok()?.info.membership?.1)
     }
 
     /// True if the state is not empty, so that the member has had a log.

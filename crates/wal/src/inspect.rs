@@ -59,15 +59,6 @@ pub fn verify(disk: &dyn Disk, dir: &Path) -> Result<Summary, OpenError> {
     dump(disk, dir, &mut |_| {})
 }
 
-/// Checks a log as [`open_synced`](crate::open_synced) would, which also refuses a log that ends before `synced_index`.
-pub fn verify_synced(
-    disk: &dyn Disk,
-    dir: &Path,
-    synced_index: Option<u64>,
-) -> Result<Summary, OpenError> {
-    scan(disk, dir, synced_index, &mut |_| {})
-}
-
 /// Passes every record of a log to `show`, in order, and checks the log on the way. Records before any damage are shown
 /// first.
 pub fn dump(
@@ -75,10 +66,11 @@ pub fn dump(
     dir: &Path,
     show: &mut dyn FnMut(Shown<'_>),
 ) -> Result<Summary, OpenError> {
-    scan(disk, dir, None, show)
+    dump_synced(disk, dir, None, show)
 }
 
-fn scan(
+/// Like [`dump`], and refuses a log that ends before `synced_index`, as [`open_synced`](crate::open_synced) does.
+pub fn dump_synced(
     disk: &dyn Disk,
     dir: &Path,
     synced_index: Option<u64>,

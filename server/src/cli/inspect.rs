@@ -1,6 +1,7 @@
 //! `kvorum inspect` and `kvorum forget`: show the state of a stopped member, and take back a fact that it has recorded.
 
 use std::fmt::Display;
+use std::fs::{File, TryLockError};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -28,13 +29,17 @@ struct NextStart {
 /// Runs `kvorum inspect`. The report goes to standard output, an error to standard error.
 pub(crate) fn inspect(settings: &InspectSettings) -> Result<(), Failure> {
     let dirs = find_dirs(&settings.data_dir, settings.wal_dir.as_deref())?;
-    let disk = RealDisk::new();
-    // The lock is released at once, so that reading a long log keeps no member from starting.
-    let lock = dirs.data.join(LOCK);
-    if let Some(Err(held @ LockError::Held { .. })) = lock.exists().then(|| disk.lock(&lock)) {
-        return Err(format!("{held}: for a running member, use `kvorumctl doctor`").into());
+    // The log may be that of a running original, if this is a copy.
+    if let Some(path) =
+        [dirs.data.join(LOCK), dirs.wal.clone()].into_iter().find(|it| is_locked(it))
+    {
+        let held = LockError::Held { path };
+        return Err(format!(
+            "{held}: for a running member, use `kvorumctl doctor`; for a copy, give its --wal-dir"
+        )
+        .into());
     }
-    let found = dirs.on(Arc::new(disk)).inspect()?;
+    let found = dirs.on(Arc::new(RealDisk::new())).inspect()?;
     let starts = next_starts(&found);
     match settings.is_json {
         true => outln!("{}", as_json(&found, &dirs.wal, &starts)),
@@ -66,6 +71,13 @@ pub(crate) async fn forget(settings: &ForgetSettings) -> Result<(), Failure> {
     Ok(())
 }
 
+/// True if a member has locked this file or directory. The test needs no right to write, and its own lock ends at once, so that
+/// reading a long log keeps no member from starting.
+fn is_locked(path: &Path) -> bool {
+    File::open(path)
+        .is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
+}
+
 /// The directories of a member. Refuses the paths that would wrongly look like an empty member.
 fn find_dirs(data_dir: &Path, wal_dir: Option<&Path>) -> Result<Dirs, Failure> {
     let disk = RealDisk::new();
@@ -74,6 +86,14 @@ fn find_dirs(data_dir: &Path, wal_dir: Option<&Path>) -> Result<Dirs, Failure> {
     let has = |wanted: &str| names.iter().any(|name| name == wanted);
     if !has("member") && ["wal", "state", "identity"].into_iter().any(has) {
         return Err(format!("{path} is a part of a member: name the path of its --data-dir").into());
+    }
+    let inner = names.iter().find(|name| data_dir.join(name).join("member").is_dir());
+    if let Some(inner) = inner.filter(|_| !has("member")) {
+        return Err(format!(
+            "{path} has no member, but {} has one",
+            data_dir.join(inner).display()
+        )
+        .into());
     }
     etcd_data::refuse_unfinished(&disk, data_dir)?;
     if database_in(&disk, data_dir)?.is_some() {
@@ -85,7 +105,7 @@ fn find_dirs(data_dir: &Path, wal_dir: Option<&Path>) -> Result<Dirs, Failure> {
 
 /// The start with the default flags, and with each flag that makes a difference. These are the real decisions of a start.
 fn next_starts(found: &Inspection) -> Vec<NextStart> {
-    let plain = Flags { is_new_cluster: true, lists_peers: true, ..Flags::default() };
+    let plain = Flags { is_new_cluster: true, lists_peers: !is_alone(found), ..Flags::default() };
     let autopilot = Flags { has_autopilot: true, ..plain };
     let force = if found.had_force_flag { ForceFlag::Repeated } else { ForceFlag::New };
     let action = |flags: Flags| decide(&found.state, &flags, Event::Start);
@@ -108,61 +128,77 @@ fn next_starts(found: &Inspection) -> Vec<NextStart> {
 }
 
 /// A stable word for scripts, and a sentence for people.
-fn describe(action: &Action, state: &State) -> (&'static str, &'static str) {
-    match (action, state) {
-        (Action::FinishSettingAside, _) => (
-            "finish-setting-aside",
-            "finishes moving the old data aside, and continues as an empty member",
-        ),
+fn describe(action: &Action, found: &Inspection) -> (&'static str, &'static str) {
+    let name = match action {
+        Action::FinishSettingAside => "finish-setting-aside",
+        Action::DiscardRestore => "discard-restore",
+        Action::Bootstrap => "bootstrap",
+        Action::AskForMemberList => "join",
+        Action::AskForId if found.state.problem().is_some() => "rejoin",
+        Action::AskForId => "search",
+        Action::Force => "force",
+        Action::Open => "open",
+        _ => "exit",
+    };
+    (name, sentence(action, found))
+}
+
+fn sentence(action: &Action, found: &Inspection) -> &'static str {
+    match (action, &found.state) {
+        (Action::Bootstrap | Action::Open, State::Refused { .. }) => {
+            "exits again under this id; remove the member from its cluster, and add it as a new one"
+        }
+        (Action::Open, State::Member | State::Forced) if is_alone(found) => {
+            "accepts writes alone, as the only voter, and asks no former peer"
+        }
+        (Action::FinishSettingAside, _) => {
+            "finishes moving the old data aside, and continues as an empty member"
+        }
         (Action::DiscardRestore, _) => {
-            ("discard-restore", "deletes the unfinished restore, and continues as an empty member")
+            "deletes the unfinished restore, and continues as an empty member"
         }
-        (Action::Bootstrap, _) => (
-            "bootstrap",
-            "bootstraps the cluster of --initial-cluster, unless a peer knows of an earlier start",
-        ),
+        (Action::Bootstrap, _) => {
+            "bootstraps the cluster of --initial-cluster, unless a peer knows of an earlier start"
+        }
         (Action::AskForMemberList, _) => {
-            ("join", "looks for itself in the member list of its peers, and joins them")
+            "looks for itself in the member list of its peers, and joins them"
         }
-        (Action::AskForId, State::Outdated { .. }) => (
-            "rejoin",
-            "joins under a new id and sets its data aside; if no leader lists it, it asks about its disk again",
-        ),
-        (Action::AskForId, state) if state.problem().is_some() => (
-            "rejoin",
-            "waits until a leader has listed a new id for it, and then sets its data aside",
-        ),
-        (Action::AskForId, _) => (
-            "search",
-            "joins its cluster, or bootstraps or restores one if all initial members are empty",
-        ),
+        (Action::AskForId, State::Outdated { .. }) => {
+            "joins under a new id and sets its data aside; if no leader lists it, it asks about its disk again"
+        }
+        (Action::AskForId, state) if state.problem().is_some() => {
+            "waits until a leader has listed a new id for it, and then sets its data aside"
+        }
+        (Action::AskForId, _) => {
+            "joins its cluster, or bootstraps or restores one if all initial members are empty"
+        }
         (Action::Force, _) => {
-            ("force", "removes all other members, and continues alone with the data that it has")
+            "removes all other members, and continues alone with the data that it has"
         }
-        (Action::Open, State::Outdated { .. }) => (
-            "open",
-            "asks all voters, and exits if one has what this disk lacks; it votes if none has",
-        ),
-        (Action::Open, state) if state.is_without_data() => (
-            "open",
-            "keeps its id, and votes once a majority has recorded its first start; it exits if they refuse the id",
-        ),
-        (Action::Open, _) => (
-            "open",
-            "opens its data, and votes unless a peer has seen a newer disk or another history",
-        ),
-        (Action::Exit(Exit::Removed { by_force: true }), _) => (
-            "exit",
-            "exits; to use the data again, stop the forced cluster and run `kvorum forget removal`",
-        ),
+        (Action::Open, State::Outdated { .. }) => {
+            "asks all voters, and exits if one has what this disk lacks; it votes if none has"
+        }
+        (Action::Open, state) if state.is_without_data() => {
+            "keeps its id, and votes once a majority has recorded its first start; it exits if they refuse the id"
+        }
+        (Action::Open, _) => {
+            "opens its data, and votes unless a peer has seen a newer disk or another history"
+        }
+        (Action::Exit(Exit::Removed { by_force: true }), _) => {
+            "exits; to use the data again, stop the forced cluster and run `kvorum forget removal`"
+        }
         (Action::Exit(Exit::Removed { .. }), _) => {
-            ("exit", "exits; add the machine as a new member, with an empty data directory")
+            "exits; add the machine as a new member, with an empty data directory"
         }
-        (_, _) => (
-            "exit",
-            "exits; replace the member, or save what is left with `kvorum snapshot salvage`",
-        ),
+        (_, _) => {
+            "exits; if its log is on another volume, mount that or give --wal-dir; otherwise replace the member"
+        }
     }
+}
+
+/// True if the member is the only voter that it knows.
+fn is_alone(found: &Inspection) -> bool {
+    found.member.is_some_and(|member| found.voters == [member])
 }
 
 fn as_text(found: &Inspection, wal_dir: &Path, starts: &[NextStart]) -> String {
@@ -179,6 +215,14 @@ fn as_text(found: &Inspection, wal_dir: &Path, starts: &[NextStart]) -> String {
     line("last vote", found.voted_term.map(|term| format!("term {term}")));
     line("last entry", found.last.map(entry));
     line("committed", found.committed.map(entry));
+    let voters: Vec<String> = found.voters.iter().map(ToString::to_string).collect();
+    line("voters", (!voters.is_empty()).then(|| voters.join(", ")));
+    if found.was_ever_forced {
+        line(
+            "forced",
+            Some("yes: if its former peers still run, they are another cluster".to_owned()),
+        );
+    }
     for peer in &found.split_peers {
         line("split brain", Some(format!("member {peer} had another history, or was forced")));
     }
@@ -186,7 +230,7 @@ fn as_text(found: &Inspection, wal_dir: &Path, starts: &[NextStart]) -> String {
         line("damaged", Some(path.display().to_string()));
     }
     for NextStart { flags, action } in starts {
-        let (_, sentence) = describe(action, &found.state);
+        let (_, sentence) = describe(action, found);
         match flags.is_empty() {
             true => line("next start", Some(sentence.to_owned())),
             false => line("", Some(format!("with {flags}: {sentence}"))),
@@ -201,7 +245,7 @@ fn as_json(found: &Inspection, wal_dir: &Path, starts: &[NextStart]) -> Value {
     }
     let entry = |at: Position| json!({ "term": at.term, "index": at.index });
     let start = |NextStart { flags, action }: &NextStart| {
-        let (name, text) = describe(action, &found.state);
+        let (name, text) = describe(action, found);
         json!({ "flags": flags, "action": name, "text": text })
     };
     json!({
@@ -213,6 +257,8 @@ fn as_json(found: &Inspection, wal_dir: &Path, starts: &[NextStart]) -> Value {
         "voted_term": found.voted_term,
         "last_entry": found.last.map(entry),
         "committed_entry": found.committed.map(entry),
+        "voters": texts(&found.voters),
+        "was_forced": found.was_ever_forced,
         "split_peers": texts(&found.split_peers),
         "damaged_files": texts(found.damaged_files.iter().map(|path| path.display())),
         "next_start": starts.iter().map(start).collect::<Vec<_>>(),

@@ -116,7 +116,11 @@ const PACKAGES: [Package; 30] = [
         layers: &[&["backtrace", "flate2", "prost"]],
     },
     Package { folder: "crates/proto", workspace: &["types"], layers: &[CORE, PROTOBUF] },
-    Package { folder: "crates/policy", workspace: &["proto", "types"], layers: &[CORE] },
+    Package {
+        folder: "crates/policy",
+        workspace: &["proto", "types"],
+        layers: &[CORE, &["prost"]],
+    },
     Package { folder: "crates/pool", workspace: &[], layers: &[CORE, &["object-pool"]] },
     Package {
         folder: "crates/metrics",

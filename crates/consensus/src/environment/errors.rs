@@ -8,8 +8,9 @@ use kvorum_machine as machine;
 use kvorum_types::MemberId;
 
 /// The error text of a member that was removed from the cluster.
-const REMOVED: &str = "the member has been permanently removed from the cluster: its data directory must be removed, \
-                       and it may return only as a new member, with \"member add\"";
+const REMOVED: &str = "the member has been permanently removed from the cluster: it may return only as a new member, with \
+                       \"member add\" and an empty data directory. If a forced member has removed it, keep the old data \
+                       directory, which may have the last copy of a write: see `kvorum inspect`";
 
 /// The beginning of the text of [`FatalError::split`].
 const SPLIT: &str = "the histories of the members have split";

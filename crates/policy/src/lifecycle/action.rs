@@ -71,7 +71,7 @@ pub enum Action {
 impl Action {
     /// The state that follows if a member in `state` carries this action out. These are the arrows of the diagram.
     pub fn leads_to(&self, state: &State) -> State {
-        let refused = |reason: String| State::Refused { reason };
+        let refused = |reason: String| State::Refused { reason, has_joined: state.has_joined() };
         match self {
             Action::FinishSettingAside | Action::DiscardRestore => State::Empty,
             Action::Bootstrap | Action::Join(Joined { is_bootstrap: true, .. }) => {
@@ -121,7 +121,7 @@ pub enum Wait {
     ForVoter {
         /// The voter.
         peer: MemberId,
-        /// What the disk lacks.
+        /// The promise that the disk lacks, for the operator.
         lacks: String,
     },
     /// This peer has another history, and the other voters may be a quorum with the member's history.

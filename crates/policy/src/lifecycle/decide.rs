@@ -1,7 +1,8 @@
 //! The one decision of the life cycle.
 
 use super::action::{Action, Exit};
-use super::event::{Event, Flags, ForceFlag, Opened};
+use super::event::{Event, Opened};
+use super::flags::{Flags, ForceFlag};
 use super::state::State;
 
 /// The next step of a member in `state`. An event that cannot occur in that state changes nothing.
@@ -44,11 +45,13 @@ fn at_start(state: &State, flags: &Flags) -> Action {
         Restoring { .. } => Action::DiscardRestore,
 
         // Without data there is nothing to force, as in etcd.
-        Empty | Bootstrapping | Joining | Refused { .. } if flags.has_autopilot => Action::AskForId,
-        Empty | Bootstrapping if flags.is_new_cluster => Action::Bootstrap,
-        // A member that a cluster has given an id never bootstraps another one, whatever its flags say.
-        Joining | Refused { .. } if flags.is_new_cluster => Action::Open,
-        Empty | Bootstrapping | Joining | Refused { .. } => Action::AskForMemberList,
+        Empty | Bootstrapping | Joining | Refused { .. } => match flags {
+            Flags { has_autopilot: true, .. } => Action::AskForId,
+            Flags { is_new_cluster: false, .. } => Action::AskForMemberList,
+            // A member that a cluster has given an id never bootstraps another one, whatever its flags say.
+            _ if state.has_joined() => Action::Open,
+            _ => Action::Bootstrap,
+        },
 
         Member | Forced | Outdated { .. } if flags.forces() => Action::Force,
         Outdated { .. } | Removed { .. } | Damaged { .. } if may_rejoin => Action::AskForId,

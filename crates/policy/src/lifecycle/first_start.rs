@@ -18,7 +18,7 @@ use kvorum_proto::peer::ProbeReply;
 use kvorum_types::MemberId;
 
 use super::action::{Action, Exit, Wait};
-use super::event::Flags;
+use super::flags::Flags;
 use super::state::State;
 
 /// The first cluster version whose members record starts.
@@ -50,7 +50,7 @@ pub struct FirstStart {
     pub elapsed: Duration,
 }
 
-/// What a peer of another cluster has said about its data.
+/// The answer of a peer of another cluster about its data.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum OtherCluster {
     /// It has not been asked in this round.

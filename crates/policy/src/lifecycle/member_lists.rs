@@ -28,10 +28,10 @@ pub struct MemberList {
 
 impl MemberLists {
     pub(super) fn decide(&self, state: &State) -> Action {
-        match (self.choose(), state) {
+        match self.choose() {
             // The id from an earlier join still holds. The peers check it before the member votes.
-            (Action::Exit(_), State::Joining | State::Refused { .. }) => Action::Open,
-            (action, _) => action,
+            Action::Exit(_) if state.has_joined() => Action::Open,
+            action => action,
         }
     }
 

@@ -9,26 +9,23 @@
 //! carries the actions out.
 //!
 //! ```text
-//!                      +--> bootstrapping --+
-//!                      |                    +---- the cluster rejects its id ----> refused ---+
-//!     +----> empty ----+--> joining --------+                                                 |
-//!     |                |                    | a majority has                                  |
-//!     |                +--> restoring       | recorded its start                              |
-//!     |                         |           v                                                 |
-//!     |                         +------> member <---- no voter is ahead of it --------+       |
-//!     |                                  ^  |  |                                      |       |
-//!     |                                  |  |  +----- its disk is an older copy -> outdated --+
-//!     |                  a start without |  |  +----- the cluster removes it ----> removed ---+
-//!     |                         the flag |  |  +----- its data is corrupt -------> damaged ---+
-//!     |                                  |  |                                                 |
-//!     |                                  |  v --force-new-cluster                             |
-//!     |                                 forced                                                |
-//!     |                                                                                       |
-//!     +---------- setting-aside <---------- with autopilot: a leader has listed a new id -----+
+//!                   +--> restoring -------------------------+
+//!                   |                                       |
+//!     +--> empty ---+--> bootstrapping --+                  v
+//!     |             |                    +-- accepted --> member --+-- a force ----------> forced
+//!     |             +--> joining --------+                         |
+//!     |                                  |                         +-- an older disk ----> outdated --+
+//!     |                                  |                         +-- a removal --------> removed ---+
+//!     |                                  |                         +-- corrupt data -----> damaged ---+
+//!     |                                  |                                                            |
+//!     |                                  +-- the peers reject its id --------------------> refused ---+
+//!     |                                                                                               |
+//!     +--- setting-aside <------------ with autopilot: a leader has added it under a new id ----------+
 //! ```
 //!
-//! A member without data decides anew at each start whether it bootstraps, joins or restores. A `forced` member can take every
-//! arrow that leaves `member`, and an `outdated` member can be forced or removed too.
+//! Two arrows lead back to `member`: from `forced` at the first start without the flag, and from `outdated` if no voter is ahead
+//! of it. A `forced` member can take every arrow that leaves `member`, and an `outdated` member can be forced or removed too. A
+//! member without data decides anew at each start whether it bootstraps, joins or restores.
 //!
 //! # Example
 //!
@@ -49,6 +46,7 @@
 mod action;
 mod decide;
 mod event;
+mod flags;
 mod state;
 
 mod first_start;
@@ -64,8 +62,9 @@ mod tests;
 
 pub use self::action::{Action, Exit, Wait};
 pub use self::decide::decide;
-pub use self::event::{Event, Flags, ForceFlag, Opened};
+pub use self::event::{Event, Opened};
 pub use self::first_start::{FirstStart, OtherCluster, RECORDING_VERSION};
+pub use self::flags::{Flags, ForceFlag};
 pub use self::member_lists::{MemberList, MemberLists};
 pub use self::members_with_data::MembersWithData;
 pub use self::original::{OldAddress, Original};

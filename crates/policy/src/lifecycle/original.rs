@@ -9,7 +9,7 @@ use std::time::Duration;
 use kvorum_types::MemberId;
 
 use super::action::{Action, Wait};
-use super::event::Flags;
+use super::flags::Flags;
 
 /// The least number of election timeouts for which an original must be unresponsive once it has been seen.
 const UNRESPONSIVE_ELECTIONS_MIN: u32 = 3;
@@ -37,7 +37,7 @@ impl Original {
     }
 }
 
-/// What a member with new peer URLs has found at its former ones.
+/// The result of the calls of a member with new peer URLs to its former ones.
 #[derive(Default)]
 pub struct OldAddress {
     /// This member.

@@ -19,7 +19,7 @@ use kvorum_proto::peer::{LogId, ProbeReply, Vote};
 use kvorum_types::{MemberId, Position};
 
 use super::action::{Action, Exit, Wait};
-use super::event::Flags;
+use super::flags::Flags;
 use super::original::Original;
 use super::state::{DiskEnd, Promise, State};
 

@@ -13,7 +13,7 @@ use kvorum_types::MemberId;
 use prost::Message;
 
 use super::action::{Action, Wait};
-use super::event::Flags;
+use super::flags::Flags;
 use super::members_with_data::MembersWithData;
 use super::state::State;
 use crate::membership::scale_down::{Scale, may_bootstrap};

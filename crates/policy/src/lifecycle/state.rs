@@ -4,7 +4,7 @@ use std::fmt;
 
 use kvorum_types::Position;
 
-/// What a member's directory says about the member. A member "has data" once it has voted or stored an entry.
+/// The state of a member, as its directory records it. A member "has data" once its log has a vote or an entry.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum State {
     /// The directory has no log.
@@ -22,6 +22,8 @@ pub enum State {
     Refused {
         /// The cause, for the operator.
         reason: String,
+        /// True if the member was `Joining`, and false if it was `Bootstrapping`.
+        has_joined: bool,
     },
     /// The member has data, and nothing is known against that data.
     Member,
@@ -69,10 +71,15 @@ impl State {
         matches!(self, State::Empty | State::Bootstrapping | State::Joining | State::Refused { .. })
     }
 
+    /// True if a running cluster has given this member its id, and the member has no data yet.
+    pub(super) fn has_joined(&self) -> bool {
+        matches!(self, State::Joining | State::Refused { has_joined: true, .. })
+    }
+
     /// The reason why the member cannot continue under its id. None if it can, or has no id.
     pub fn problem(&self) -> Option<String> {
         match self {
-            State::Refused { reason } | State::Damaged { reason } => Some(reason.clone()),
+            State::Refused { reason, .. } | State::Damaged { reason } => Some(reason.clone()),
             State::Outdated { lacks } => Some(format!("it is an older copy, and lacks {lacks}")),
             State::Removed { by_force: true } => Some("a forced member has removed it".to_owned()),
             State::Removed { by_force: false } => {

@@ -69,7 +69,7 @@ async fn a_member_that_is_removed_damaged_or_reverted_joins_under_a_new_id() {
     })
     .await;
     wait_until_replaced(&cluster, 2, id).await;
-    assert!(fs::read_to_string(aside.join("unusable")).unwrap().contains("removed"));
+    assert!(fs::read_to_string(aside.join("removed")).unwrap().contains("was removed"));
     wait_for_page(
         &cluster,
         2,

@@ -64,7 +64,9 @@ async fn inspect_shows_a_stopped_member_and_changes_nothing() {
     assert_eq!(report["state"], "member");
     assert_eq!(report["cluster_id"], format!("{:x}", header.cluster_id));
     assert_eq!(report["member_id"], format!("{:x}", header.member_id));
-    assert!(report["last_entry"]["index"].as_u64() >= Some(status.raft_applied_index));
+    // The status counts entries from 1, as etcd does.
+    assert_eq!(report["last_entry"]["index"], status.raft_index - 1);
+    assert_eq!(report["voters"].as_array().unwrap().len(), 3);
     assert_eq!(next_start(&report, ""), Some("open"));
     assert_eq!(next_start(&report, "--force-new-cluster"), Some("force"));
     assert!(text.starts_with("state        member\n"), "{text}");
@@ -79,6 +81,7 @@ async fn inspect_finds_a_damaged_log_and_takes_no_wrong_path_for_an_empty_member
         let (code, output) = kvorum("inspect", &wrong);
         assert!(code == 1 && output.contains(wrong.to_str().unwrap()), "{output}");
     }
+    assert_eq!(kvorum("inspect", cluster.data_dir(0).parent().unwrap()).0, 1);
     let empty = tempfile::tempdir().unwrap();
     assert!(kvorum("inspect", empty.path()).1.starts_with("state        empty\n"));
     assert_eq!(fs::read_dir(empty.path()).unwrap().count(), 0);
@@ -87,7 +90,6 @@ async fn inspect_finds_a_damaged_log_and_takes_no_wrong_path_for_an_empty_member
     let report = inspect(&cluster, 0);
     assert_eq!(report["state"], "damaged");
     assert_eq!(next_start(&report, ""), Some("exit"));
-    assert_eq!(next_start(&report, "--autopilot"), Some("rejoin"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -116,6 +118,34 @@ async fn a_member_whose_file_outdated_is_damaged_waits_for_all_voters_and_names_
     cluster.launch(0).await;
     wait_for_page(&cluster, 0, "/readyz", "state outdated: ").await;
     wait_for_doctor(&cluster, 0, "member/outdated is damaged").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wiped_member_is_refused_and_says_so_afterwards() {
+    let mut cluster = cluster_with_key().await;
+    cluster.wipe(0);
+    cluster.launch(0).await;
+    let has_state = async || match kvorum("inspect", cluster.data_dir(0)) {
+        (0, text) if text.starts_with("state        refused: it has lost the log") => Ok(text),
+        other => Err(other),
+    };
+    let text = eventually("the refusal", has_state).await;
+    assert!(text.contains("exits again") && !text.contains("bootstraps the cluster"), "{text}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn damaged_files_that_forbid_nothing_stop_no_start_and_are_repaired() {
+    let mut cluster = Cluster::of(1).as_processes().start().await;
+    cluster.kill(0);
+    let dir = cluster.data_dir(0).join("member");
+    for name in ["id", "forced-peers", "last-members", "known-urls", "starts", "lifecycle"] {
+        fs::write(dir.join(name), "\0\0\0\0").unwrap();
+    }
+    fs::create_dir(dir.join("joined")).unwrap();
+    assert_eq!(inspect(&cluster, 0)["damaged_files"].as_array().unwrap().len(), 7);
+    cluster.restart(0).await;
+    cluster.kill(0);
+    assert_eq!(inspect(&cluster, 0)["damaged_files"], json!([dir.join("joined")]));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -152,7 +182,10 @@ async fn the_doctor_does_not_advise_to_start_a_forced_member_after_its_peers_hav
     let are_saved = async || records.iter().all(|it| it.exists()).then_some(()).ok_or("not yet");
     eventually("both peers to notice", are_saved).await;
     (0..3).for_each(|member| cluster.kill(member));
-    assert_eq!(inspect(&cluster, 0)["state"], "forced");
+    let report = inspect(&cluster, 0);
+    assert_eq!(report["state"], "forced");
+    assert_eq!(report["voters"], json!([forced]));
+    assert!(kvorum("inspect", cluster.data_dir(0)).1.contains("accepts writes alone"));
     assert_eq!(inspect(&cluster, 1)["split_peers"], json!([forced]));
     cluster.launch(1).await;
     cluster.launch(2).await;

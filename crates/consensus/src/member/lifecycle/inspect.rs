@@ -1,13 +1,14 @@
 //! Shows the state of a stopped member, and lets the operator take back a fact that its directory records.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
 
+use bytes::Bytes;
 use kvorum_machine::LogEvidence;
 use kvorum_policy::lifecycle::State;
 use kvorum_types::{ClusterId, MemberId, Position};
-use kvorum_wal::inspect;
+use kvorum_wal::inspect::{self, Record, Shown};
 
 use super::files::formats::{
     FORCED_PEERS, ID, KNOWN_URLS, LIFECYCLE, REMOVED, UNUSABLE, WAL_LOCATION, WITNESS,
@@ -15,8 +16,9 @@ use super::files::formats::{
 use super::files::{Directory, Found, state_after_failed_start};
 use crate::environment::{StartError, disk_error};
 use crate::membership::autopilot::KnownUrls;
+use crate::peers::messages::{ENTRY_MEMBERSHIP, membership};
 
-/// What the directory of a stopped member says.
+/// The state, the ids and the end of the log of a stopped member.
 #[derive(Debug)]
 pub struct Inspection {
     /// The member's state.
@@ -31,6 +33,10 @@ pub struct Inspection {
     pub last: Option<Position>,
     /// The last entry that its log records as committed. Later entries may be committed too.
     pub committed: Option<Position>,
+    /// The voters of its newest membership, without a witness. Empty if they are unknown.
+    pub voters: Vec<MemberId>,
+    /// True if `--force-new-cluster` has taken effect on its data, at any start.
+    pub was_ever_forced: bool,
     /// True if its last start had `--force-new-cluster`.
     pub had_force_flag: bool,
     /// The peers that had another history, or were forced, when they last answered.
@@ -54,7 +60,7 @@ pub enum Fact {
     FormerAddresses,
     /// The log was last opened in another directory.
     WalLocation,
-    /// The witness has had a certain holder.
+    /// The file about the holder of the witness is damaged.
     Witness,
 }
 
@@ -66,6 +72,11 @@ pub enum ForgetError {
         "this member's own cluster has committed its removal, and never accepts its id again: add it as a new member"
     )]
     RemovalIsFinal,
+    /// The file about the witness is not damaged.
+    #[error(
+        "the file member/witness is intact, and keeps this member from trusting an older record: see docs/operate/witness.md"
+    )]
+    WitnessFileIsIntact,
     /// A file could not be read or changed.
     #[error(transparent)]
     Io(#[from] io::Error),
@@ -76,10 +87,12 @@ impl Directory {
     pub fn inspect(&self) -> Result<Inspection, StartError> {
         let Found { mut state, ids, .. } = self.examine()?;
         let mut log = None;
+        let mut memberships = BTreeMap::new();
         if ids.is_some() && !matches!(state, State::SettingAside | State::Restoring { .. }) {
             // A start finds damage in the middle of the log when it opens the log.
             let synced_index = LogEvidence::read(&*self.disk, &self.member_dir)?.synced_index();
-            match inspect::verify_synced(&*self.disk, &self.wal_dir, synced_index) {
+            let mut visit = |shown: Shown<'_>| follow_memberships(&mut memberships, shown.record);
+            match inspect::dump_synced(&*self.disk, &self.wal_dir, synced_index, &mut visit) {
                 Ok(summary) => log = Some(summary),
                 Err(_) if matches!(state, State::Removed { .. }) => {}
                 Err(error) => {
@@ -91,7 +104,12 @@ impl Directory {
         let member = ids.map(|it| it.member).or(self.read(&ID).map_err(disk_error)?.flatten());
         let record = self.read(&LIFECYCLE).map_err(disk_error)?;
         let record = record.filter(|record| Some(record.member) == member).unwrap_or_default();
+        let newest = memberships.into_values().next_back().filter(|_| log.is_some());
+        let newest = newest.or_else(|| LogEvidence::membership(&*self.disk, &self.member_dir));
+        let newest = newest.and_then(|encoded| membership::decode(encoded).ok());
         Ok(Inspection {
+            voters: newest.iter().flat_map(membership::voters).collect(),
+            was_ever_forced: self.was_ever_forced()?,
             state,
             cluster: ids.map(|it| it.cluster),
             member,
@@ -100,7 +118,7 @@ impl Directory {
             committed: log.and_then(|log| log.committed),
             had_force_flag: self.had_force_flag().map_err(disk_error)?,
             split_peers: record.split_peers,
-            damaged_files: self.damaged_files().map_err(disk_error)?,
+            damaged_files: self.damaged_files(),
         })
     }
 
@@ -116,7 +134,10 @@ impl Directory {
             Fact::SplitBrain => self.has(&LIFECYCLE)?,
             Fact::FormerAddresses => self.has(&KNOWN_URLS)?,
             Fact::WalLocation => self.has(&WAL_LOCATION)?,
-            Fact::Witness => self.has(&WITNESS)?,
+            Fact::Witness => match self.read(&WITNESS)? {
+                Some(Some(_)) => return Err(ForgetError::WitnessFileIsIntact),
+                file => file.is_some(),
+            },
         };
         match fact {
             _ if !is_recorded => {}
@@ -140,5 +161,20 @@ impl Directory {
             Fact::Witness => self.remove(&WITNESS)?,
         }
         Ok(is_recorded)
+    }
+}
+
+/// Keeps the membership entries of a log by their index, while its records are read in order.
+fn follow_memberships(memberships: &mut BTreeMap<u64, Bytes>, record: Record<'_>) {
+    match record {
+        Record::Entry { position, kind: ENTRY_MEMBERSHIP, payload } => {
+            memberships.insert(position.index, Bytes::copy_from_slice(payload));
+        }
+        Record::Truncate(kept) => {
+            memberships.retain(|index, _| Some(*index) <= kept.map(|it| it.index))
+        }
+        // The manifest has the membership at the purged entry, or a newer one.
+        Record::Purge(purged) => memberships.retain(|index, _| *index > purged.index),
+        _ => {}
     }
 }

@@ -10,7 +10,8 @@ use kvorum_types::MemberId;
 use kvorum_wal::Wal;
 
 use super::files::formats::{
-    HOLDERS, JOINED, KNOWN_URLS, LAST_MEMBERS, OUTDATED, REMOVED, RESTORING, STARTS, UNUSABLE,
+    FORCED_PEERS, HOLDERS, ID, JOINED, KNOWN_URLS, LAST_MEMBERS, LIFECYCLE, OUTDATED, REMOVED,
+    RESTORING, STARTS, UNUSABLE, WAL_LOCATION,
 };
 use super::files::{Directory, Found};
 use crate::environment::{Environment, MemberSetup, Settings, StartError, disk_error, random};
@@ -62,6 +63,9 @@ pub(crate) fn open_log<E: Environment>(
     let wal = kvorum_wal::open_synced(disk.clone(), wal_dir, cluster, id, options, synced_index)?;
     if needs_new_id && state.is_without_data() {
         save_starts(&starts).map_err(disk_error)?;
+    } else if stored == Some(None) {
+        // This only ends the warning about the damaged file.
+        drop(save_starts(&starts));
     }
     if let Some(torn) = &wal.recovered.torn {
         tracing::warn!(
@@ -85,10 +89,12 @@ pub(crate) fn open_log<E: Environment>(
 }
 
 /// The peers of a member whose state may not name them: those in the settings, or else those that it has joined with.
-pub(crate) fn peer_list(directory: &Directory, settings: &Settings) -> io::Result<PeerList> {
+///
+/// The saved list only helps a member without data, so a file that cannot be read stops no start.
+pub(crate) fn peer_list(directory: &Directory, settings: &Settings) -> PeerList {
     match settings.initial_members.is_empty() {
-        true => Ok(directory.read(&JOINED)?.unwrap_or_default()),
-        false => Ok(initial_peers(settings)),
+        true => directory.read(&JOINED).ok().flatten().unwrap_or_default(),
+        false => initial_peers(settings),
     }
 }
 
@@ -121,6 +127,7 @@ pub(crate) fn record_force(directory: &Directory) -> io::Result<()> {
 fn forget_earlier_id(directory: &Directory, has_log: bool) -> io::Result<()> {
     directory.remove(&JOINED)?;
     directory.remove(&REMOVED)?;
+    directory.remove(&WAL_LOCATION)?;
     if has_log {
         // Beside this directory, a start that is killed before it has a new log would count as having lost one.
         let state_dir = Layout { dir: directory.member_dir.clone() }.state();
@@ -133,9 +140,17 @@ fn forget_earlier_id(directory: &Directory, has_log: bool) -> io::Result<()> {
 fn remove_stale_files(directory: &Directory, state: &State) -> io::Result<()> {
     directory.remove(&RESTORING)?;
     directory.remove(&UNUSABLE)?;
+    // These files do no harm if they stay as they are, and the member has to start on a full disk too.
     if !state.is_without_data() {
-        directory.remove(&HOLDERS)?;
+        drop(directory.remove(&HOLDERS));
     }
+    let lists = [&JOINED, &FORCED_PEERS, &LAST_MEMBERS].map(|list| directory.repair(list));
+    drop((
+        lists,
+        directory.repair(&ID),
+        directory.repair(&KNOWN_URLS),
+        directory.repair(&LIFECYCLE),
+    ));
     match state {
         State::Outdated { .. } => Ok(()),
         _ => directory.remove(&OUTDATED),

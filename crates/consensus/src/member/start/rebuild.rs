@@ -41,7 +41,7 @@ pub(crate) async fn fetch<E: Environment>(
         checkpoints::new(found, None, clock, Notifier::default(), stop.clone());
     startup.checkpointer = Some(checkpointer);
     let directory = Directory::of(setup);
-    let peer_list = open::peer_list(&directory, &setup.settings).map_err(no_snapshot)?;
+    let peer_list = open::peer_list(&directory, &setup.settings);
     let addresses = Addresses::new(None, peer_list);
     for (id, urls) in open::last_members(&directory).map_err(no_snapshot)? {
         addresses.set_fallback(id, &urls);

@@ -86,7 +86,7 @@ pub(crate) async fn start<E: Environment>(
         schedule,
         transfers,
     };
-    let peer_list = open::peer_list(&directory, settings).map_err(disk_error)?;
+    let peer_list = open::peer_list(&directory, settings);
     let raft = build_raft::<E>(&setup, &parts, peer_list, &machine, &mut startup).await?;
     let components = Arc::new(assemble(&setup, parts, Arc::new(raft)));
     let transfers = components.snapshots.transfers.clone();

@@ -77,16 +77,23 @@ impl Directory {
         }
     }
 
-    /// The files that cannot be parsed.
-    pub(crate) fn damaged_files(&self) -> io::Result<Vec<PathBuf>> {
-        let mut damaged = Vec::new();
-        for (name, is_intact) in formats::ALL {
-            let path = self.member_dir.join(name);
-            if read_bytes(&*self.disk, &path)?.is_some_and(|bytes| !is_intact(&bytes)) {
-                damaged.push(path);
-            }
+    /// The files that cannot be read or parsed.
+    pub(crate) fn damaged_files(&self) -> Vec<PathBuf> {
+        let files = formats::ALL.iter().map(|(name, check)| (self.member_dir.join(name), check));
+        let damaged = files.filter(|(path, is_intact)| match read_bytes(&*self.disk, path) {
+            Ok(bytes) => bytes.is_some_and(|bytes| !is_intact(&bytes)),
+            Err(_) => true,
+        });
+        damaged.map(|(path, _)| path).collect()
+    }
+
+    /// Replaces a damaged file by what could be read of it, so that its warning ends. Only for a file that forbids nothing.
+    pub(crate) fn repair<T: Default + PartialEq>(&self, format: &Format<T>) -> io::Result<()> {
+        let bytes = read_bytes(&*self.disk, &self.member_dir.join(format.name))?;
+        match bytes.map(|bytes| (format.parse)(&bytes)) {
+            Some(Err(readable)) => self.write_or_remove(format, &readable),
+            Some(Ok(_)) | None => Ok(()),
         }
-        Ok(damaged)
     }
 
     pub(super) fn remove_path(&self, path: &Path) -> io::Result<()> {

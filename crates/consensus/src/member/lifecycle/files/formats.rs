@@ -27,7 +27,7 @@ pub(crate) struct Format<T> {
 /// The id that a member with autopilot has drawn. If the file is damaged, the member draws another id, which is always safe.
 pub(crate) const ID: Format<Option<MemberId>> = Format {
     name: "id",
-    parse: |bytes| known(hex(text(bytes).trim()).filter(|id| *id != 0).map(MemberId)),
+    parse: |bytes| known(line(bytes).as_deref().and_then(hex).filter(|id| *id != 0).map(MemberId)),
     encode: |id| format!("{}\n", id.unwrap_or_default()).into(),
 };
 
@@ -36,6 +36,8 @@ pub(crate) const HOLDERS: Format<MembersWithData> = Format {
     name: "holders",
     parse: |bytes| {
         let (lines, is_intact) = member_lines(bytes);
+        // The file is deleted when the list is empty.
+        let is_intact = is_intact && !lines.is_empty();
         let urls = lines.into_iter().map(|(id, urls)| (id, urls.into_iter().next())).collect();
         checked(MembersWithData { urls, is_incomplete: !is_intact }, is_intact)
     },
@@ -88,15 +90,13 @@ pub(crate) struct Removal {
 pub(crate) const REMOVED: Format<Removal> = Format {
     name: "removed",
     parse: |bytes| {
-        let text = text(bytes);
-        let line = text.trim_end().trim_end_matches(" by force").to_owned();
-        let is_intact = match line.split(' ').collect::<Vec<_>>()[..] {
-            ["member", id, "was", "removed", "from", "cluster", cluster] => {
-                hex(id).and(hex(cluster)).is_some()
-            }
-            _ => false,
-        };
-        checked(Removal { by_force: !is_intact || line != text.trim_end(), line }, is_intact)
+        let whole = line(bytes).unwrap_or_default();
+        let line = whole.trim_end_matches(" by force").to_owned();
+        let ids =
+            line.strip_prefix("member ").and_then(|it| it.split_once(" was removed from cluster "));
+        let is_intact =
+            ids.is_some_and(|(member, cluster)| hex(member).and(hex(cluster)).is_some());
+        checked(Removal { by_force: !is_intact || line != whole, line }, is_intact)
     },
     encode: |it| format!("{}{}\n", it.line, if it.by_force { " by force" } else { "" }).into(),
 };
@@ -105,7 +105,8 @@ pub(crate) const REMOVED: Format<Removal> = Format {
 pub(crate) const OUTDATED: Format<Promise> = Format {
     name: "outdated",
     parse: |bytes| {
-        let promise = match text(bytes).split_whitespace().collect::<Vec<_>>()[..] {
+        let line = line(bytes).unwrap_or_default();
+        let promise = match line.split_whitespace().collect::<Vec<_>>().as_slice() {
             ["vote", term] => term.parse().ok().map(|term| Promise::Vote { term }),
             ["entry", term, index] => (term.parse().ok().zip(index.parse().ok()))
                 .map(|(term, index)| Promise::Entry(Position::new(term, index))),
@@ -120,7 +121,7 @@ pub(crate) const OUTDATED: Format<Promise> = Format {
     },
 };
 
-/// The reason why a member with autopilot could not run on its data, as text. Versions 0.3.0 and 0.4.0 also write the file for a
+/// The reason why a member is `Refused` or `Damaged`, as text. Versions 0.3.0 and 0.4.0 also write the file for a
 /// removed or an outdated member. Those texts are read as None, because `removed` and `outdated` hold these facts.
 pub(crate) const UNUSABLE: Format<Option<String>> = Format {
     name: "unusable",
@@ -133,11 +134,11 @@ pub(crate) const UNUSABLE: Format<Option<String>> = Format {
 };
 
 /// The witness's record at the last change of its holder that this member saw. If the record in the location has a lower counter,
-/// the location was restored from a backup. With a damaged file, the member uses the witness only after its peers have answered.
+/// the location was restored from a backup. With a damaged file, the member uses the witness only after it has caught up with a leader.
 pub(crate) const WITNESS: Format<Option<Seen>> = Format {
     name: "witness",
     parse: |bytes| {
-        known(hex_numbers(&text(bytes)).map(|[id, counter, holder]| Seen {
+        known(line(bytes).as_deref().and_then(hex_numbers).map(|[id, counter, holder]| Seen {
             id: WitnessId(id),
             counter,
             holder: (holder != 0).then_some(MemberId(holder)),
@@ -260,7 +261,7 @@ const fn peer_list(name: &'static str) -> Format<PeerList> {
 /// The id and the URLs in each readable line, and true if all lines are readable.
 fn member_lines(bytes: &[u8]) -> (PeerList, bool) {
     let mut members = BTreeMap::new();
-    let mut is_intact = true;
+    let mut is_intact = bytes.ends_with(b"\n");
     for mut words in lines(&text(bytes)).map(str::split_whitespace) {
         match words.next().and_then(hex) {
             Some(id) => drop(members.insert(MemberId(id), words.map(str::to_owned).collect())),
@@ -298,6 +299,11 @@ fn unseal(magic: [u8; 8], bytes: &[u8]) -> Option<(u64, Vec<(u64, u64)>)> {
 /// The text of a file, without the byte order mark that an editor may have added.
 fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).trim_start_matches('\u{feff}').to_owned()
+}
+
+/// The text of a file with one line. None without its newline, because a number that is cut short is still a number.
+fn line(bytes: &[u8]) -> Option<String> {
+    bytes.ends_with(b"\n").then(|| text(bytes).trim().to_owned())
 }
 
 fn lines(text: &str) -> impl Iterator<Item = &str> {
@@ -365,6 +371,23 @@ mod tests {
         let holders = damaged(&HOLDERS, b"\0\0\0");
         assert!(!holders.is_empty());
         assert_eq!(damaged(&HOLDERS, &(HOLDERS.encode)(&holders)), holders, "a rewrite keeps that");
+    }
+
+    #[test]
+    fn a_file_that_is_cut_short_is_damaged() {
+        fn check<T>(format: &Format<T>, text: &str) {
+            pinned(format, text);
+            for length in 0..text.len() {
+                damaged(format, &text.as_bytes()[..length]);
+            }
+        }
+        check(&ID, "1c\n");
+        check(&HOLDERS, "1c http://a:1\n");
+        check(&JOINED, "1c http://a:1\n");
+        check(&REMOVED, "member 1c was removed from cluster 17 by force\n");
+        check(&OUTDATED, "entry 3 71\n");
+        check(&WITNESS, "00000000000000ab 2a 1c\n");
+        check(&WAL_LOCATION, "c b 2\n/log\n");
     }
 
     #[test]

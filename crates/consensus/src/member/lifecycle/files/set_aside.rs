@@ -29,8 +29,9 @@ use kvorum_machine::old_layout;
 use kvorum_types::MemberId;
 
 use super::Directory;
-use super::formats::{ID, RESTORING, STARTS};
+use super::formats::{ID, RESTORING, STARTS, WAL_LOCATION};
 use super::owned::{self, DEFAULT_WAL_DIR};
+use crate::environment::{StartError, disk_error};
 
 /// The beginning of the marker's name for [`Disposal::Preserve`].
 const PRESERVING: &str = "preserving-";
@@ -121,6 +122,15 @@ impl Directory {
     /// True if a start was interrupted while it set data aside.
     pub(super) fn is_setting_aside(&self) -> io::Result<bool> {
         Ok(!self.begun_disposals()?.is_empty())
+    }
+
+    /// Prepares a directory without data for a restore.
+    pub(crate) fn begin_restore(&self) -> Result<(), StartError> {
+        // The marker comes first, so that the next start discards a restore that a crash has interrupted.
+        self.write(&RESTORING, &()).map_err(disk_error)?;
+        // An earlier start may have left an unused log. The files that describe it go too, or it would count as lost.
+        self.remove(&STARTS).and_then(|()| self.remove(&WAL_LOCATION)).map_err(disk_error)?;
+        Ok(kvorum_wal::discard_unused(&*self.disk, &self.wal_dir)?)
     }
 
     /// Deletes what an interrupted restore has written. No member has run on it.
@@ -405,5 +415,20 @@ mod tests {
             assert!(disk.exists(&wal_dir.join("notes")).unwrap());
             assert_eq!(disk.list(&wal_dir).unwrap().len() > 1, log_stays);
         }
+    }
+
+    #[test]
+    fn a_failed_restore_beside_an_unused_log_leaves_an_empty_member() {
+        let disk = FaultyDisk::new();
+        let directory = old_data(&disk, "/log");
+        let options = kvorum_wal::Options { segment_bytes: 64 << 10, ..Default::default() };
+        let Directory { disk: shared, member_dir, wal_dir } = directory.clone();
+        kvorum_wal::open(shared, &wal_dir, ClusterId(1), MemberId(1), options).unwrap();
+        directory.write(&STARTS, &None).unwrap();
+        // The directory of the state is a mount point, and so cannot be removed.
+        put(&disk, &member_dir.join("state/lost+found"), "");
+        directory.begin_restore().unwrap();
+        directory.discard_restore().unwrap();
+        assert_eq!(directory.examine().unwrap().state.name(), "empty");
     }
 }

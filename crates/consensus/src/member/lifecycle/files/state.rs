@@ -6,11 +6,11 @@ use kvorum_machine::{self as machine, LogEvidence};
 use kvorum_policy::lifecycle::{DiskEnd, Exit, State};
 use kvorum_wal::{Identity, OpenError, inspect};
 
-use super::formats::{HOLDERS, ID, JOINED, OUTDATED, REMOVED, RESTORING, UNUSABLE};
+use super::formats::{HOLDERS, ID, JOINED, KNOWN_URLS, OUTDATED, REMOVED, RESTORING, UNUSABLE};
 use super::{Directory, wal_location};
 use crate::environment::{Autopilot, FatalError, StartError, disk_error};
 
-/// What a directory says.
+/// The state of a directory, and the ids in its log.
 pub(crate) struct Found {
     pub(crate) state: State,
     /// The ids in the log. None if there is no log, or its identity is damaged.
@@ -54,6 +54,11 @@ impl Directory {
         }
     }
 
+    /// True if `--force-new-cluster` has taken effect on this data, at any start.
+    pub(crate) fn was_ever_forced(&self) -> Result<bool, StartError> {
+        Ok(self.read(&KNOWN_URLS).map_err(disk_error)?.is_some_and(|known| known.is_forced))
+    }
+
     /// The identity of a log that has to exist.
     pub(crate) fn identity(&self) -> Result<Identity, OpenError> {
         kvorum_wal::identity(&*self.disk, &self.wal_dir)?.ok_or_else(|| self.missing_log())
@@ -77,14 +82,14 @@ impl Directory {
         let Some(ids) = ids else { return Ok(State::Empty) };
         let unusable = self.read(&UNUSABLE).map_err(disk_error)?.flatten();
         let ended = self.removal()?.or(unusable.map(|reason| State::Damaged { reason }));
-        match ended {
-            Some(ended) if is_unused => {
-                Ok(State::Refused { reason: ended.problem().unwrap_or_default() })
-            }
-            Some(ended) => Ok(ended),
-            None if is_unused => self.state_without_data(ids).map_err(disk_error),
-            None => self.state_with_data(),
+        if !is_unused {
+            return ended.map_or_else(|| self.state_with_data(), Ok);
         }
+        let state = self.state_without_data(ids).map_err(disk_error)?;
+        Ok(match ended.and_then(|ended| ended.problem()) {
+            Some(reason) => State::Refused { reason, has_joined: state == State::Joining },
+            None => state,
+        })
     }
 
     fn state_without_data(&self, ids: Identity) -> io::Result<State> {
@@ -106,7 +111,9 @@ impl Directory {
                 return Ok(State::Outdated { lacks });
             }
         }
-        Ok(if self.had_force_flag().map_err(disk_error)? { State::Forced } else { State::Member })
+        // A member that had no data has ignored the flag.
+        let is_forced = self.had_force_flag().map_err(disk_error)? && self.was_ever_forced()?;
+        Ok(if is_forced { State::Forced } else { State::Member })
     }
 
     fn missing_log(&self) -> OpenError {
@@ -169,6 +176,9 @@ mod tests {
 
     const PEER: MemberId = MemberId(2);
 
+    /// The paths of files below the data directory, each with its text.
+    type Files<'a> = &'a [(&'a str, &'a str)];
+
     /// The log in a test's directory.
     #[derive(Clone, Copy)]
     enum Log {
@@ -178,7 +188,7 @@ mod tests {
     }
 
     /// A directory with a log of member 1, and with these files.
-    fn directory(log: Log, files: &[(&str, &str)]) -> (FaultyDisk, Directory) {
+    fn directory(log: Log, files: Files<'_>) -> (FaultyDisk, Directory) {
         let disk = FaultyDisk::new();
         let directory = Directory {
             disk: Arc::new(disk.clone()),
@@ -222,7 +232,7 @@ mod tests {
         let joined = ("member/joined", "2 http://b:2380\n");
         let removed = ("member/removed", "member 1 was removed from cluster 7\n");
         let old_removal = ("member/unusable", "it was removed from the cluster");
-        let cases: [(Log, &[(&str, &str)], &str); 17] = [
+        let cases: [(Log, Files<'_>, &str); 18] = [
             (Log::None, &[], "empty"),
             (Log::None, &[removed, ("member/id", "1\n")], "empty"),
             (Log::None, &[("member/restoring", "")], "restoring"),
@@ -233,7 +243,8 @@ mod tests {
             (Log::Unused, &[joined], "joining"),
             (Log::Unused, &[joined, removed], "refused"),
             (Log::WithVote, &[joined], "member"),
-            (Log::WithVote, &[("forced", "")], "forced"),
+            (Log::WithVote, &[("forced", ""), ("member/known-urls", "forced\n")], "forced"),
+            (Log::WithVote, &[("forced", "")], "member"),
             (Log::WithVote, &[("member/outdated", "vote 2\n")], "outdated"),
             (Log::WithVote, &[("member/outdated", "vote 1\n")], "member"),
             (Log::WithVote, &[removed, old_removal, ("forced", "")], "removed"),
@@ -254,21 +265,42 @@ mod tests {
     fn a_damaged_file_is_named_and_is_not_taken_for_a_missing_one() {
         let (_, directory) = directory(Log::WithVote, &[("member/outdated", "\0\0\0\0")]);
         assert_eq!(directory.examine().unwrap().state, State::Outdated { lacks: Promise::Unknown });
-        assert_eq!(directory.damaged_files().unwrap(), [Path::new("/data/member/outdated")]);
+        assert_eq!(directory.damaged_files(), [Path::new("/data/member/outdated")]);
     }
 
     #[test]
-    fn a_damaged_log_is_a_state_and_an_error_of_the_disk_is_none() {
-        let (disk, directory) = directory(Log::WithVote, &[]);
-        for operation in 1.. {
-            disk.fail_nth(None, operation, io::ErrorKind::Other);
-            let Ok(found) = directory.examine() else { continue };
-            assert_eq!(found.state, State::Member, "operation {operation}");
-            // The fault is still to come if the examination has fewer operations.
-            if disk.exists(&directory.member_dir).is_err() {
-                break;
+    fn an_error_of_the_disk_changes_no_state() {
+        for (log, expected) in [(Log::Unused, State::Joining), (Log::WithVote, State::Member)] {
+            let (disk, directory) = directory(log, &[("member/joined", "2 http://b:2380\n")]);
+            for operation in 1.. {
+                disk.fail_nth(None, operation, io::ErrorKind::Other);
+                let Ok(found) = directory.examine() else { continue };
+                assert_eq!(found.state, expected, "operation {operation}");
+                // The fault is still to come if the examination has fewer operations.
+                if disk.exists(&directory.member_dir).is_err() {
+                    break;
+                }
             }
         }
+    }
+
+    #[test]
+    fn the_log_of_another_member_is_not_applied_to_this_state() {
+        for (ids, is_own) in [("7 1", true), ("7 2", false), ("8 1", false)] {
+            let location = format!("{ids} 1\n\n");
+            let files = [("member/wal-location", &*location), ("member/starts", "")];
+            let (disk, directory) = directory(Log::WithVote, &files);
+            disk.create_dir_all(&directory.member_dir.join("state")).unwrap();
+            match directory.examine() {
+                Ok(found) => assert!(is_own && found.state == State::Member, "{ids}"),
+                Err(error) => assert!(!is_own && error.to_string().contains("the log of member 1")),
+            }
+        }
+    }
+
+    #[test]
+    fn a_damaged_log_is_a_state() {
+        let (disk, directory) = directory(Log::WithVote, &[]);
         disk.flip(&directory.wal_dir.join("identity"), 20, 1).unwrap();
         let Found { state, error, .. } = directory.examine().unwrap();
         assert!(state.problem().unwrap().starts_with("its log is damaged"), "{state:?}");

@@ -31,6 +31,18 @@ pub enum MisplacedLog {
         /// True if the directory of the settings has a log too.
         may_be_copy: bool,
     },
+    /// The directory has the log of another member than the one whose state is in the data directory.
+    #[error(
+        "this is the log of member {found}, and the data directory belongs to member {own}, or to another cluster. Nothing \
+         was changed: mount the right volume, or correct --wal-dir. If the two do belong together, run `kvorum forget \
+         wal-location DATA_DIR`"
+    )]
+    OtherOwner {
+        /// The owner of the log.
+        found: MemberId,
+        /// The member that has last run in the data directory.
+        own: MemberId,
+    },
     /// The directory has no log, and the file that says where the log was last opened is damaged.
     #[error(
         "there is no log here, and the file {0}, which says where the log was, is damaged. Nothing was changed: start the \
@@ -91,11 +103,21 @@ pub(super) fn check(directory: &Directory) -> Result<(), OpenError> {
         Ok(recorded) => recorded.flatten(),
     };
     let previous = wal_dir_in(recorded.as_ref(), member_dir);
-    if previous == *wal_dir {
+    let recorded = recorded.map(|location| location.identity);
+    if recorded.is_none() && previous == *wal_dir {
         return Ok(());
     }
     let here = content(&**disk, wal_dir)?;
-    let recorded = recorded.map(|location| location.identity);
+    // Volumes may have been swapped. The entries of another member would be applied to this member's state.
+    if let (Content::Log { identity, .. }, Some(own)) = (&here, recorded)
+        && owner(*identity) != owner(own)
+        && has_had_log(directory)?
+    {
+        return refuse(MisplacedLog::OtherOwner { found: identity.member, own: own.member });
+    }
+    if previous == *wal_dir {
+        return Ok(());
+    }
     if is_newest(&here, &content(&**disk, &previous)?, recorded) {
         return Ok(());
     }

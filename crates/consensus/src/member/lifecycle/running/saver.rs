@@ -40,11 +40,12 @@ impl<E: Environment> Saver<E> {
         let record = record.unwrap_or(Record { member: raft.id, ..Record::default() });
         let forced_peers = directory.read(&FORCED_PEERS)?.unwrap_or_default();
         let known_urls = directory.read(&KNOWN_URLS)?.unwrap_or_default();
-        let seen = directory.read(&WITNESS)?.unwrap_or(Some(Seen::default()));
         raft.peers.refusals.split_peers.lock().clone_from(&record.split_peers);
         raft.peers.refusals.forced_peers.lock().clone_from(&forced_peers);
         pilot.known_urls.lock().clone_from(&known_urls);
+        let mut seen = Some(Seen::default());
         if raft.settings.witness.is_some() {
+            seen = directory.read(&WITNESS)?.unwrap_or(seen);
             raft.witness.knowledge.lock().resume(seen);
         }
         Ok(Saver { pilot, transfers, directory, record, forced_peers, known_urls, seen })
@@ -117,7 +118,8 @@ impl<E: Environment> Saver<E> {
         // Only the addresses of a forced cluster are saved, and never its refusal: the operator may give that cluster up.
         let peers = forced_peers(&self.pilot.raft);
         if peers != self.forced_peers {
-            let (directory, list) = (self.directory.clone(), peers.clone());
+            let directory = self.directory.clone();
+            let list = peers.clone();
             self.transfers.run(move || directory.write_or_remove(&FORCED_PEERS, &list)).await??;
             self.forced_peers = peers;
         }

@@ -9,7 +9,7 @@ use openraft::async_runtime::Select2;
 
 use super::Lifecycle;
 use crate::environment::{Environment, FatalError};
-use crate::member::lifecycle::files::formats::{OUTDATED, REMOVED, Removal};
+use crate::member::lifecycle::files::formats::{OUTDATED, REMOVED, Removal, UNUSABLE};
 
 /// The interval for checking whether all requests for changes of members are answered.
 const ANSWER_INTERVAL: Duration = Duration::from_millis(5);
@@ -91,7 +91,13 @@ impl<E: Environment> Lifecycle<E> {
                 drop(self.transfers.run(move || directory.write(&OUTDATED, &lacks)).await);
                 FatalError::Outdated { id: self.raft.id, peer, what: evidence }
             }
-            Exit::LogLost { peer } => FatalError::LogLost { peer },
+            Exit::LogLost { peer } => {
+                // If this write fails, the peers refuse the next start too.
+                let directory = self.directory.clone();
+                let reason = Some(Exit::log_lost_reason(peer));
+                drop(self.transfers.run(move || directory.write(&UNUSABLE, &reason)).await);
+                FatalError::LogLost { peer }
+            }
             Exit::OtherCluster { peer } => FatalError::other_cluster_at(
                 &self.peers.addresses.for_log(peer).unwrap_or_default(),
             ),

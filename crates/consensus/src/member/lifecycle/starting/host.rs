@@ -1,4 +1,4 @@
-//! What the start of a member needs from the program that runs it: the server, or the simulation.
+//! The interface between a starting member and the program that runs it: the server, or the simulation.
 
 use std::io;
 use std::sync::Arc;

@@ -27,7 +27,7 @@ pub async fn start_member<R: Runtime, H: Host>(
     settings: &StartSettings,
 ) -> Result<H::Opened, NotStarted<H::Error>> {
     let start = Start { host, directory, settings, flags: read_flags(directory, settings)? };
-    for path in directory.damaged_files().map_err(disk_error)? {
+    for path in directory.damaged_files() {
         warn!(
             path = %path.display(),
             "a file of this member is damaged: treating its content as unknown; check the disk"
@@ -43,14 +43,7 @@ pub async fn start_member<R: Runtime, H: Host>(
             continue;
         };
         match host.open(identity, action == Action::Force).await {
-            // Recorded only now, so that a start that fails does not use up the flag.
-            Ok(opened) if settings.force_new_cluster => {
-                return Ok(directory
-                    .record_force_flag(true)
-                    .map(|()| opened)
-                    .map_err(disk_error)?);
-            }
-            Ok(opened) => return Ok(opened),
+            Ok(opened) => return Ok(start.record_force_flag().map(|()| opened)?),
             // Damage in the middle of the log, or a removal in it, shows only when the log is opened. A second such failure
             // is one of the new log.
             Err(error) => {
@@ -65,16 +58,11 @@ pub async fn start_member<R: Runtime, H: Host>(
     }
 }
 
-/// The flags of this start. A start without `--force-new-cluster` makes that flag count again, for the next disaster.
 fn read_flags(directory: &Directory, settings: &StartSettings) -> Result<Flags, StartError> {
-    let force = match (settings.force_new_cluster, directory.had_force_flag().map_err(disk_error)?)
-    {
-        (true, true) => ForceFlag::Repeated,
-        (true, false) => ForceFlag::New,
-        (false, _) => {
-            directory.record_force_flag(false).map_err(disk_error)?;
-            ForceFlag::Absent
-        }
+    let force = match settings.force_new_cluster {
+        false => ForceFlag::Absent,
+        true if directory.had_force_flag().map_err(disk_error)? => ForceFlag::Repeated,
+        true => ForceFlag::New,
     };
     let autopilot = settings.autopilot.as_ref();
     Ok(Flags {
@@ -206,10 +194,7 @@ impl<H: Host> Start<'_, H> {
         identity: Identity,
         needs_backup: bool,
     ) -> Result<Option<Identity>, StartError> {
-        // The marker comes first, so that the next start discards a restore that a crash has interrupted.
-        self.directory.write(&RESTORING, &()).map_err(disk_error)?;
-        // A start without autopilot may have left an unused log, under other ids.
-        kvorum_wal::discard_unused(&*self.directory.disk, &self.directory.wal_dir)?;
+        self.directory.begin_restore()?;
         if let Err(error) = self.host.restore(&identity, needs_backup).await {
             self.directory.discard_restore().map_err(disk_error)?;
             tracing::error!(
@@ -236,6 +221,14 @@ impl<H: Host> Start<'_, H> {
             true => configured.clone(),
             false => Identity { cluster, member, initial_members: Vec::new(), initialise: false },
         })
+    }
+
+    /// Records whether this start has `--force-new-cluster`. Called once the member is open, so that a start that fails neither
+    /// uses the flag up nor makes it count again.
+    fn record_force_flag(&self) -> Result<(), StartError> {
+        let recorded = self.directory.record_force_flag(self.settings.force_new_cluster);
+        // Only the autopilot acts on the record. Without it, an error here would hide that the force is done.
+        if self.flags.has_autopilot { recorded.map_err(disk_error) } else { Ok(()) }
     }
 
     fn warn_of_ignored_force(&self, state: &State) {
