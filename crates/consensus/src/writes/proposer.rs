@@ -114,7 +114,11 @@ impl<E: Environment> Writer<E> {
         let outcome = match reply {
             Ok(Body::ForwardReply(peer::ForwardReply { outcome: Some(outcome) })) => outcome,
             Err(CallError::NotSent(_)) => return proposals.not_appended(&[sequence]),
-            Ok(_) | Err(CallError::Lost) => return proposals.unknown(sequence),
+            Ok(_) | Err(CallError::Lost) => {
+                // A firewall may drop this connection's packets, while probes get their answers on one that the leader opened.
+                peer.writes.retire_if_silent(time_limit);
+                return proposals.unknown(sequence);
+            }
         };
         let refusal = match outcome {
             Outcome::NotAppended(refusal) => refusal,

@@ -11,6 +11,7 @@ use kvorum_types::MemberId;
 
 use crate::harness::{
     Blocked, Cluster, NOT_STRICT, Plan, body_of, eventually, now, remove, simulate, sleep, spawn,
+    timeout,
 };
 use crate::snapshots::count_snapshots;
 
@@ -46,6 +47,30 @@ fn all_members_serve_when_the_port_of_one_is_closed() {
                 cluster.stop().await;
             }
         }
+    });
+}
+
+/// Regression: the probes got their answers on a connection that the leader had opened, so nothing closed the silent one.
+#[test]
+fn a_follower_gives_up_a_silent_connection_for_writes_although_its_probes_are_answered() {
+    simulate(|| async {
+        let cluster = Cluster::announced(Plan::members(3)).await;
+        let leader = cluster.leader().await;
+        let follower = cluster.other_than(leader);
+        cluster.network.block(follower.id, leader, Blocked::Refused);
+        sleep(Duration::from_secs(3)).await;
+        cluster.network.heal();
+        follower.put("key", "direct").await.expect("the port is open again");
+
+        cluster.network.block(follower.id, leader, Blocked::Dropped);
+        let blocked_at = now();
+        while !matches!(
+            timeout(Duration::from_secs(1), follower.put("key", "new")).await,
+            Ok(Ok(_))
+        ) {
+            assert!(now() - blocked_at < SILENCE_MAX / 2, "it waits for the connection to break");
+        }
+        cluster.stop().await;
     });
 }
 
