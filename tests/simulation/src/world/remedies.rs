@@ -52,6 +52,9 @@ impl World {
             if findings.is_empty() && !is_hasty {
                 break;
             }
+            if findings.iter().any(|finding| finding.kind == "cluster-split") {
+                self.end_split_brain();
+            }
             for step in findings.iter().flat_map(|finding| &finding.remedy) {
                 let acting = self.carry_out(step, is_hasty).boxed();
                 // After a failure the finding comes again.
@@ -60,6 +63,19 @@ impl World {
             self.sleep(PAUSE).await;
         }
         self.state().doctor_events.push(Event::Treated(left));
+    }
+
+    /// The doctor leaves the choice of a side to the operator, who keeps the side that has removed the other.
+    fn end_split_brain(&self) {
+        self.count_fault("remedy: choose a side");
+        for id in self.machines() {
+            let has_lost = self.member_id(id).is_some_and(|member| self.is_removed(member));
+            match (has_lost, self.has_autopilot()) {
+                (true, false) => self.destroy_machine(id),
+                (true, true) => {}
+                (false, _) => self.resume_or_start(id),
+            }
+        }
     }
 
     async fn carry_out(&self, step: &Step, is_hasty: bool) {
