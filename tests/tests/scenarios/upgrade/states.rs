@@ -49,6 +49,24 @@ async fn assert_has_key(cluster: &Cluster, member: usize) {
     assert_eq!(value.as_deref(), Some("value"));
 }
 
+/// Runs member 0 in each version until `/readyz` has the text `page`, and checks its state after each run.
+async fn assert_keeps(
+    cluster: &mut Cluster,
+    versions: &Versions,
+    way: [Version; 3],
+    flags: &[&str],
+    page: &str,
+    state: &str,
+) {
+    for version in way {
+        versions.choose(0, version);
+        cluster.launch_with(0, flags);
+        wait_for_page(cluster, 0, "/readyz?verbose", page).await;
+        cluster.kill(0);
+        assert_eq!(versions.state_of(cluster, 0), state, "after {version:?} of {way:?}");
+    }
+}
+
 impl Case {
     async fn run(&self, versions: &Versions, way: [Version; 3]) {
         (0..3).for_each(|member| versions.choose(member, way[0]));
@@ -58,13 +76,7 @@ impl Case {
         };
         (0..3).filter(|_| self.has_key).for_each(|member| cluster.kill(member));
         (self.prepare)(&mut cluster);
-        for version in way {
-            versions.choose(0, version);
-            cluster.launch(0).await;
-            wait_for_page(&cluster, 0, "/readyz?verbose", self.page).await;
-            cluster.kill(0);
-            assert_eq!(versions.state_of(&cluster, 0), self.state, "after {version:?} of {way:?}");
-        }
+        assert_keeps(&mut cluster, versions, way, &[], self.page, self.state).await;
         versions.choose(0, way[1]);
         for member in 0..3 {
             cluster.launch(member).await;
@@ -107,6 +119,37 @@ async fn a_member_that_waits_keeps_its_state_in_either_version() {
         for way in WAYS {
             case.run(&versions, way).await;
         }
+    }
+}
+
+/// One voter of five gives member 0 its id, and the two are no majority that could record its start.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the released version: make upgrade"]
+async fn a_member_without_data_keeps_its_id_in_either_version() {
+    let versions = Versions::new();
+    if !versions.old_has_witness() {
+        return eprintln!("skipped: the release lacks some of the states");
+    }
+    let secret = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&secret, "a secret for tests only").unwrap();
+    let secret = format!("--autopilot-secret-file={}", secret.path().display());
+    for way in WAYS {
+        (0..5).for_each(|member| versions.choose(member, way[0]));
+        let mut cluster = Cluster::of(5).as_processes().prepare();
+        (1..4).for_each(|member| cluster.launch_with(member, &[]));
+        eventually("a put", async || cluster.endpoint(1).put("key", "value").await).await;
+        (2..4).for_each(|member| cluster.kill(member));
+        let existing = "--initial-cluster-state=existing";
+        assert_keeps(&mut cluster, &versions, way, &[existing], OPEN, "joining").await;
+        write(&cluster, "unusable", "it has lost the log that a peer has seen");
+        let autopilot = [existing, "--autopilot", &secret];
+        assert_keeps(&mut cluster, &versions, way, &autopilot, SEARCHING, "refused").await;
+
+        // No peer has really seen another log, so the member may still join under its id.
+        versions.choose(0, way[1]);
+        (2..4).for_each(|member| cluster.launch_with(member, &[]));
+        cluster.launch_with(0, &[existing]);
+        assert_has_key(&cluster, 0).await;
     }
 }
 
