@@ -73,7 +73,8 @@ class Values(Case):
 
     def test_the_role_reads_only_its_statefulset(self) -> None:
         manifest = Manifest(MINIMAL)
-        rule = {"apiGroups": ["apps"], "resources": ["statefulsets", "statefulsets/scale"], "resourceNames": ["my-kvorum"], "verbs": ["get"]}
+        resources = ["statefulsets", "statefulsets/scale"]
+        rule = {"apiGroups": ["apps"], "resources": resources, "resourceNames": ["my-kvorum"], "verbs": ["get"]}
         self.assertEqual(manifest.ours("Role")["my-kvorum"]["rules"], [rule])
         self.assertEqual(manifest.ours("ClusterRole"), {})
 
