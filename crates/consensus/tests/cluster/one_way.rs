@@ -219,7 +219,7 @@ async fn with_reversed_probes(caller: MemberId, callee: MemberId) -> Cluster {
 }
 
 /// Members notice dropped packets by probes that fail in one direction only. Here they fail in neither or in both, so
-/// the connections are replaced only when the kernel has broken them.
+/// a connection is replaced only when a request on it has timed out, or the kernel has broken it.
 #[test]
 fn all_members_serve_again_when_probes_do_not_show_a_closed_port() {
     simulate(|| async {
@@ -232,7 +232,8 @@ fn all_members_serve_again_when_probes_do_not_show_a_closed_port() {
             let closed_at = now();
             cluster.all_serve().await;
             let waited = now() - closed_at;
-            assert!(waited >= SILENCE_MAX, "{closed}: {waited:?}");
+            // A request takes over 5 s to time out, so this proves that the fault has hit one.
+            assert!(waited >= Duration::from_secs(5), "{closed}: {waited:?}");
             cluster.agree().await;
             cluster.stop().await;
         }
