@@ -34,7 +34,8 @@ async fn start_with_error(world: &World, id: MachineId, operation: u64) -> bool 
 
 /// Calls `attempt` with each number of an operation, until so many in a row have not failed a start.
 fn for_each_operation(mut attempt: impl FnMut(u64) -> bool) {
-    const HARMLESS_MAX: u64 = 20;
+    // More than the operations with which a start looks for damaged files, whose errors only cause a warning.
+    const HARMLESS_MAX: u64 = 60;
     let mut operation = 0;
     let mut last_fatal = 0;
     while operation < last_fatal + HARMLESS_MAX {
