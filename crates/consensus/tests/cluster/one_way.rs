@@ -234,6 +234,8 @@ fn all_members_serve_again_when_probes_do_not_show_a_closed_port() {
             let waited = now() - closed_at;
             // A request takes over 5 s to time out, so this proves that the fault has hit one.
             assert!(waited >= Duration::from_secs(5), "{closed}: {waited:?}");
+            // Only the follower's connection for writes is replaced before the kernel breaks it.
+            assert_eq!(waited >= SILENCE_MAX, closed == caller, "{closed}: {waited:?}");
             cluster.agree().await;
             cluster.stop().await;
         }

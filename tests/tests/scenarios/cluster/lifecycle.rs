@@ -90,6 +90,7 @@ async fn inspect_finds_a_damaged_log_and_takes_no_wrong_path_for_an_empty_member
     let report = inspect(&cluster, 0);
     assert_eq!(report["state"], "damaged");
     assert_eq!(next_start(&report, ""), Some("exit"));
+    assert_eq!(next_start(&report, "--autopilot"), Some("rejoin"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
