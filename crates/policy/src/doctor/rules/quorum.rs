@@ -89,7 +89,9 @@ fn check_tolerance(facts: &Facts, findings: &mut Findings) {
     let failed: Vec<&Member> = voters(facts).filter(|it| !it.takes_entries()).collect();
     let voter_count = voters(facts).count();
     let vote_count = voter_count - failed.len() + usize::from(witness::is_ready(facts));
-    if !facts.commits() || vote_count > quorum(facts) {
+    // Without a commit or a leader's report, the members that answer may be the ones that are cut off.
+    let sees_the_quorum = facts.commits() || facts.leader().is_some();
+    if !sees_the_quorum || vote_count > quorum(facts) {
         return;
     }
     let verb = if failed.iter().all(|it| it.state == State::Down) { "answer" } else { "work" };

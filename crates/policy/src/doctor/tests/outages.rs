@@ -74,6 +74,17 @@ fn replication_that_has_stopped_is_critical_even_with_voters_to_spare() {
     assert_eq!(with(0, Progress::NotCommitting), "Fail: Critical writes-stalled;");
 }
 
+/// A leader whose followers come and go fails its check as slow, and no member sees a commit.
+#[test]
+fn failed_voters_are_counted_while_no_member_has_seen_a_commit() {
+    let mut view = side(3, &[0, 1]);
+    (0..2).for_each(|id| raft(&mut view, id).set_progress(Progress::Slow));
+    assert_eq!(
+        summary(&of(&view)),
+        "Unknown: Critical no-tolerance; Warning member-behind; Warning member-behind; Warning member-down;"
+    );
+}
+
 #[test]
 fn a_restart_is_advised_only_once_a_member_has_had_time_to_follow_its_leader() {
     let failed_checks = [
