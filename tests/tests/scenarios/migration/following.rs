@@ -7,6 +7,7 @@ use std::os::unix::net::UnixStream;
 use std::process::Stdio;
 
 use kvorum_client::WatchOptions;
+use kvorum_client::admin::{MeasureRequest, Quota};
 use kvorum_proto::api::etcdserverpb as pb;
 use kvorum_proto::api::etcdserverpb::request_op::Request;
 use kvorum_proto::errors::EtcdError;
@@ -125,6 +126,32 @@ async fn a_member_takes_over_from_a_running_cluster_with_equal_revisions() {
     eventually("it serves again", async || new.endpoint.get("after").await).await;
     new.endpoint.put("after", "2").await.unwrap();
     assert!(!new.ask("take-over").status.success(), "it follows nobody");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn quotas_and_sums_are_refused_until_the_take_over() {
+    let cluster = Cluster::of(1).start().await;
+    let new = Follower::started(&cluster.endpoint(0)).await;
+    let client = new.client();
+    let quota = Quota { prefix: "/a/".into(), key_count_max: Some(1), ..Quota::default() };
+    let call_all = async || {
+        [
+            client.measure(MeasureRequest::default()).await.map(drop),
+            client.count_leases(Default::default()).await.map(drop),
+            client.set_quota(quota.clone()).await.map(drop),
+            client.delete_quota("/a/").await,
+        ]
+    };
+    for result in call_all().await {
+        let error = result.expect_err("the member follows").to_string();
+        assert!(error.contains("not served during a live migration"), "{error}");
+    }
+
+    let taken = new.ask("take-over");
+    assert!(taken.status.success(), "{taken:?}");
+    for result in call_all().await {
+        result.expect("the migration is over");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

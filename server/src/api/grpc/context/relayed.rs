@@ -5,6 +5,7 @@
 //! | writes, compactions, leases, users | go to the etcd as they came, and are answered once their revision is applied here |
 //! | reads of keys | wait for the etcd's revision, and are answered here; with authentication they go to the etcd |
 //! | locks, elections | wait here, and their writes go to the etcd: so a waiting call survives a take-over |
+//! | changes of quotas, sums of keys and leases | are refused |
 //! | watches, members, maintenance | are answered here, with the etcd's permission (`vouch.rs`) |
 //!
 //! `dispatch/migration.rs` routes the requests of clients, and `permitted.rs` the writes of locks and elections.
@@ -65,6 +66,10 @@ pub(crate) enum Relayed {
     ReadWithAuth,
     Read,
     Write,
+    /// A read that an etcd lacks, and whose answer depends on the user's permissions. Only the etcd knows those.
+    RefusedRead,
+    /// A change that an etcd lacks, and that could make this cluster refuse the etcd's writes. Also refused in a pause.
+    RefusedWrite,
 }
 
 /// A request for the etcd.
@@ -119,7 +124,7 @@ impl Context {
             _ if self.refuses_as_learner() => return Ok(None),
             // An operator can sign in at a member that was started without its etcd.
             _ if access == Access::Open && !self.has_upstream() => return Ok(None),
-            Relayed::Never => return Ok(None),
+            Relayed::Never | Relayed::RefusedRead | Relayed::RefusedWrite => return Ok(None),
             Relayed::ReadWithAuth => match self.upstream_auth_state().await {
                 Some((_, auth_state)) if auth_state.is_enabled() => Class::Repeatable,
                 Some(_) | None => return Ok(None),

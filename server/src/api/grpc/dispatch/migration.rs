@@ -11,7 +11,7 @@
 //! the routing is not the fence: the phase is an alarm in the log, and the state machine refuses every write that comes
 //! after it. A refused write has changed nothing, so it is routed again, and its client sees no error.
 //!
-//! The [table](super::table) says which methods go to the etcd, and `context/relayed.rs` calls it.
+//! The [table](super::table) says which methods go to the etcd, and which are refused meanwhile. `context/relayed.rs` calls the etcd.
 
 use bytes::Bytes;
 use kvorum_proto::errors::EtcdError;
@@ -42,11 +42,17 @@ impl IncomingCall<'_> {
                 return Ok(Answered::One(response));
             }
             let call = self.permit(encoded.clone(), audited).await?;
-            // A permit from the etcd means that a replay has begun since. It does not cover a write, which only the etcd
-            // checks. A learner passes nothing on: its handler refuses the write.
             let is_write = method.relayed == Relayed::Write;
-            if is_write && call.permit.is_relayed() && !context.refuses_as_learner() {
-                continue;
+            let is_replaying = call.permit.is_relayed();
+            match method.relayed {
+                // The replay has begun since the routing. The etcd's permit does not cover a write, which only the etcd
+                // checks. A learner passes nothing on: its handler refuses the write.
+                Relayed::Write if is_replaying && !context.refuses_as_learner() => continue,
+                Relayed::RefusedRead if is_replaying => return Err(CallError::WhileMigrating),
+                Relayed::RefusedWrite if context.phase().is_migrating() => {
+                    return Err(CallError::WhileMigrating);
+                }
+                _ => {}
             }
             match handler.answer(call, method.is_listing).await {
                 Err(error) if is_write && context.is_refused_by_migration(&error) => {}

@@ -11,7 +11,9 @@ use crate::api::grpc::context::Access::{
     self, AnyUser, Open, Root, RootOrOwnRole, RootOrSelf, RootToChange,
 };
 use crate::api::grpc::context::Keys;
-use crate::api::grpc::context::Relayed::{self, Read, ReadWithAuth, Write};
+use crate::api::grpc::context::Relayed::{
+    self, Read, ReadWithAuth, RefusedRead, RefusedWrite, Write,
+};
 use crate::api::grpc::services::admin::{disk, doctor, heap, history, location, migration, space};
 use crate::api::grpc::services::kv::range_stream;
 use crate::api::grpc::services::maintenance::{alarm, defragment, downgrade, snapshot};
@@ -87,11 +89,11 @@ pub(crate) static METHODS: &[Method] = &[
     unary("/kvorum.admin.v1.History/RevisionAt", AnyUser, |call| history::revision_at(call).boxed()),
     unary("/kvorum.admin.v1.History/Changes", Access::Keys(Keys::History), |call| history::changes(call).boxed()),
 
-    unary("/kvorum.admin.v1.Space/Measure", AnyUser, |call| space::measure(call).boxed()).listing(),
-    unary("/kvorum.admin.v1.Space/SetQuota", Root, |call| space::set_quota(call).boxed()),
-    unary("/kvorum.admin.v1.Space/DeleteQuota", Root, |call| space::delete_quota(call).boxed()),
+    unary("/kvorum.admin.v1.Space/Measure", AnyUser, |call| space::measure(call).boxed()).listing().relayed(RefusedRead),
+    unary("/kvorum.admin.v1.Space/SetQuota", Root, |call| space::set_quota(call).boxed()).relayed(RefusedWrite),
+    unary("/kvorum.admin.v1.Space/DeleteQuota", Root, |call| space::delete_quota(call).boxed()).relayed(RefusedWrite),
     unary("/kvorum.admin.v1.Space/ListQuotas", Root, |call| space::list_quotas(call).boxed()),
-    unary("/kvorum.admin.v1.Leases/Count", AnyUser, |call| space::count_leases(call).boxed()),
+    unary("/kvorum.admin.v1.Leases/Count", AnyUser, |call| space::count_leases(call).boxed()).relayed(RefusedRead),
 
     unary("/kvorum.admin.v1.Doctor/Diagnose", Root, |call| doctor::diagnose(call).boxed()).for_learners().with_password().listing(),
     unary("/kvorum.admin.v1.Doctor/Activity", Root, |call| doctor::activity(call).boxed()).for_learners().listing(),
@@ -156,7 +158,7 @@ impl Method {
         Method { takes_password: true, ..self }
     }
 
-    /// Passes its requests on to the etcd that the cluster follows.
+    /// Sets the way of its requests while the cluster follows an etcd.
     const fn relayed(self, relayed: Relayed) -> Method {
         Method { relayed, ..self }
     }

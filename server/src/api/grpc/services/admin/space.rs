@@ -34,10 +34,6 @@ pub(crate) async fn measure(call: Call<'_>) -> Result<Bytes, CallError> {
     let request: MeasureRequest = call.decode()?;
     let context = call.context;
     context.admit(call.headers, request.serializable)?;
-    if call.permit.is_relayed() {
-        // Only the etcd knows which keys the user may read.
-        return Err(CallError::WhileMigrating);
-    }
     context.admit_read(request.serializable).await?;
     let view = context.view(&call.permit)?;
     let user = call.permit.admitted();
@@ -90,9 +86,6 @@ pub(crate) async fn count_leases(call: Call<'_>) -> Result<Bytes, CallError> {
     let CountLeasesRequest { serializable } = call.decode()?;
     let context = call.context;
     context.admit(call.headers, serializable)?;
-    if call.permit.is_relayed() {
-        return Err(CallError::WhileMigrating);
-    }
     context.admit_read(serializable).await?;
     call.permitted().confirm()?;
     let mut users = context.member.leases_by_user(&call.permit, &context.config);
@@ -173,10 +166,6 @@ pub(crate) async fn list_quotas(call: Call<'_>) -> Result<Bytes, CallError> {
 }
 
 async fn change_quota(call: &Call<'_>, change: Change) -> Result<(), CallError> {
-    // A quota would refuse changes that the etcd has made.
-    if call.context.phase().is_migrating() {
-        return Err(CallError::WhileMigrating);
-    }
     let request = QuotaChange { change: Some(change) }.encode_to_vec();
     call.context.propose(&call.permit, None, CommandKind::Quota, request.into()).await.map(drop)
 }
