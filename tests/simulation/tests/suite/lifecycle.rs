@@ -247,6 +247,20 @@ fn setting_damaged_data_aside_survives_a_power_loss() {
     Transition { profile: with_autopilot, states }.interrupt(begin, assert_has_rejoined);
 }
 
+/// No file records this state: each start finds the damage again, until the log has left the directory.
+#[test]
+fn setting_a_corrupt_log_aside_survives_a_power_loss() {
+    let states = &["damaged", "setting-aside", "empty", "joining", "member"];
+    let begin = async |world: &World| {
+        with_a_write(world).await;
+        world.kill(M1);
+        let identity = world.directory(M1).expect("the machine exists").wal_dir.join("identity");
+        let flipped = world.on_disk(M1, |disk| disk.flip(&identity, 20, 1));
+        flipped.expect("it exists").expect("it has a log");
+    };
+    Transition { profile: with_autopilot, states }.interrupt(begin, assert_has_write);
+}
+
 #[test]
 fn replacing_a_refused_id_survives_a_power_loss() {
     let states = &["refused", "setting-aside", "empty", "joining", "member"];
