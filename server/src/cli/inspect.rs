@@ -5,7 +5,7 @@ use std::fs::{File, TryLockError};
 use std::path::Path;
 use std::sync::Arc;
 
-use kvorum_consensus::{Inspection, last_wal_dir};
+use kvorum_consensus::{Fact, Inspection, last_wal_dir};
 use kvorum_disk::{Disk, LockError, RealDisk};
 use kvorum_etcd_data::database_in;
 use kvorum_policy::lifecycle::{Action, Event, Exit, Flags, ForceFlag, State, decide};
@@ -67,6 +67,11 @@ pub(crate) async fn forget(settings: &ForgetSettings) -> Result<(), Failure> {
     match was_recorded {
         true => outln!("forgot `{name}`: `kvorum inspect` shows what the next start will do"),
         false => outln!("{} has no record of `{name}`: nothing was changed", data_dir.display()),
+    }
+    if *fact == Fact::Damage && !was_recorded {
+        outln!(
+            "a corrupt log stays `damaged`: replace the member, or see `kvorum snapshot salvage`"
+        );
     }
     Ok(())
 }
@@ -203,8 +208,10 @@ fn is_alone(found: &Inspection) -> bool {
 
 fn as_text(found: &Inspection, wal_dir: &Path, starts: &[NextStart]) -> String {
     let mut text = String::new();
+    // "none" would make a member with an unreadable log look empty.
+    let absent = if matches!(found.state, State::Damaged { .. }) { "unknown" } else { "none" };
     let mut line = |label: &str, value: Option<String>| {
-        text += &format!("{label:<12} {}\n", value.as_deref().unwrap_or("none"));
+        text += &format!("{label:<12} {}\n", value.as_deref().unwrap_or(absent));
     };
     let entry = |at: Position| format!("index {}, term {}", at.index, at.term);
     let problem = found.state.problem().map(|problem| format!(": {problem}"));

@@ -47,7 +47,8 @@ pub enum JoinError {
     },
     /// The member has run before, and its log is gone.
     #[error(
-        "member {id} has already been started, but its log is gone: remove it from the cluster and add it again"
+        "member {id} has already been started, but its log is gone: remove it from the cluster and add it again. If its \
+         volume is not mounted, mount it instead"
     )]
     Started {
         /// The member's id.

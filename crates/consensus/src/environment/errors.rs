@@ -230,7 +230,8 @@ pub enum FatalError {
     },
     /// This member's log is unused, but a peer has seen it with another log.
     #[error(
-        "this member has lost its log, which member {peer} has seen: remove this member and add it again"
+        "this member has lost its log, which member {peer} has seen: remove this member and add it again. If its volume is not \
+         mounted, mount it instead"
     )]
     LogLost {
         /// The peer that has seen the log.

@@ -38,7 +38,8 @@ async fn a_member_joins_as_it_was_added_or_is_told_why_it_cannot() {
     std::fs::remove_dir_all(cluster.data_dir(second)).unwrap();
     let said = refusal(&mut cluster, second).await;
     let wanted = format!(
-        "member {id:x} has already been started, but its log is gone: remove it from the cluster and add it again"
+        "member {id:x} has already been started, but its log is gone: remove it from the cluster and add it again. If its \
+         volume is not mounted, mount it instead"
     );
     assert_eq!(said, wanted);
 }

@@ -91,6 +91,10 @@ async fn inspect_finds_a_damaged_log_and_takes_no_wrong_path_for_an_empty_member
     assert_eq!(report["state"], "damaged");
     assert_eq!(next_start(&report, ""), Some("exit"));
     assert_eq!(next_start(&report, "--autopilot"), Some("rejoin"));
+    let (_, text) = kvorum("inspect", cluster.data_dir(0));
+    assert!(text.contains("last entry   unknown\n"), "{text}");
+    let (_, text) = kvorum("forget damage", cluster.data_dir(0));
+    assert!(text.contains("a corrupt log stays `damaged`"), "{text}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
