@@ -33,16 +33,21 @@ const WRITE_TIME_MAX: Duration = Duration::from_secs(4);
 impl World {
     /// Has each member examine the cluster, and all of them together.
     pub async fn examine(&self) {
+        let term = self.leaders_term();
         let before = self.observe().await;
         let (during, answers) = join(self.observe(), self.survey()).await;
         let after = self.observe().await;
         let first = Truth { holders: self.holders(), ..before };
-        let truth = [during, after].into_iter().fold(first, |one, other| Truth {
+        let mut truth = [during, after].into_iter().fold(first, |one, other| Truth {
             writing: &one.writing & &other.writing,
             failing: &one.failing & &other.failing,
             faulty: &one.faulty | &other.faulty,
             ..one
         });
+        // An election may lie between two of the writes. Writes have failed meanwhile, and the doctor may rightly say so.
+        if self.leaders_term() != term {
+            truth.writing.clear();
+        }
         if !truth.failing.is_empty() {
             self.count_fault(if truth.writing.is_empty() {
                 "doctor: outage"
@@ -125,6 +130,10 @@ impl World {
             members.insert(id);
         }
         truth
+    }
+
+    fn leaders_term(&self) -> Option<u64> {
+        Some(self.member(self.leader()?)?.status().term)
     }
 
     fn holders(&self) -> BTreeSet<u64> {
