@@ -117,16 +117,22 @@ impl<E: Environment> PeerService<E> {
     }
 
     /// Stops this member if an elected leader has another entry in place of an applied one. openraft compares none of these,
-    /// and would append the leader's next entries to them.
+    /// and would append the leader's next entries to them. It also assumes that a term has only one leader.
     pub(super) fn stops_as_split(
         &self,
         request: &AppendEntriesRequest<TypeConfig<E::Runtime>>,
     ) -> bool {
+        let term = request.vote.leader_id.term;
+        let leader = MemberId(request.vote.leader_id.voted_for);
+        if let Some(other) = self.raft.history.leader_of(term).filter(|id| *id != leader) {
+            let evidence = format_args!("both {leader} and {other} were elected in term {term}");
+            self.raft.stop.fail(FatalError::split(evidence));
+            return true;
+        }
         let prev = request.prev_log_id.iter().map(position);
         let sent = prev.chain(request.entries.iter().map(Entry::position));
-        let has_split = self.raft.history.is_contradicted(request.vote.leader_id.term, sent);
+        let has_split = self.raft.history.is_contradicted(term, sent);
         if has_split {
-            let leader = MemberId(request.vote.leader_id.voted_for);
             let evidence = format_args!("the leader {leader} lacks entries that are applied here");
             self.raft.stop.fail(FatalError::split(evidence));
         }

@@ -13,7 +13,7 @@
 //! Two facts prove a split, and neither can occur within one history:
 //!
 //! - An index is applied in both, with different terms.
-//! - One term has two leadership ids ([`kvorum_machine::Leadership`]).
+//! - One term has two leaders: two leadership ids ([`kvorum_machine::Leadership`]), or another winner than the saved vote names.
 //!
 //! A term or an id that is not known proves nothing.
 
@@ -21,7 +21,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use kvorum_machine::{LEADERSHIPS_MAX, Leadership, MachineReader};
 use kvorum_proto::peer;
-use kvorum_types::Position;
+use kvorum_types::{MemberId, Position};
 use kvorum_wal::Log;
 use parking_lot::Mutex;
 
@@ -136,6 +136,11 @@ impl OwnHistory {
         let mut leaderships = leaderships.to_vec();
         leaderships.extend(self.logged.lock().iter().filter(is_in_log));
         History { applied, leaderships }
+    }
+
+    /// The member that has won `term`, if the newest vote shows that. The log may have no entry of that term yet.
+    pub(crate) fn leader_of(&self, term: u64) -> Option<MemberId> {
+        self.log.vote().filter(|vote| vote.committed && vote.term == term)?.candidate
     }
 
     /// True if the leader of `term` has another entry in place of one that is applied here. `sent` are positions of its log,

@@ -1,5 +1,6 @@
 //! Copies of a member's disk that run beside the original, and quorums that return on older copies.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -8,8 +9,11 @@ use kvorum_consensus::Settings;
 use kvorum_disk::FaultyDisk;
 use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
+use kvorum_wal::{Vote, Wal};
 
-use crate::harness::{Cluster, Node, PATIENCE, Plan, body_of, eventually, simulate, timeout};
+use crate::harness::{
+    CLUSTER, Cluster, Node, PATIENCE, Plan, body_of, eventually, simulate, timeout,
+};
 
 /// A cluster with a key that all members have applied, its leader, and its followers.
 async fn cluster_with_key() -> (Cluster, MemberId, [MemberId; 2]) {
@@ -235,4 +239,36 @@ fn a_leader_that_lacks_applied_entries_stops_the_member_without_a_greeting() {
         stops_as_split(&mut cluster, newer, disk).await;
         cluster.stop().await;
     });
+}
+
+/// A member has won a term, or has followed its winner, and has lost the power before it had an entry of that term. Meanwhile, a
+/// quorum on older disks has used the term again. Regression: openraft's check of the votes panicked.
+#[test]
+fn a_second_leader_of_one_term_stops_the_member() {
+    simulate(|| async {
+        for has_won in [true, false] {
+            let (mut cluster, leader, [id, third]) = cluster_with_key().await;
+            let term = cluster.node(leader).member.status().term;
+            let disk = cluster.take(id).stop().await;
+            let candidate = Some(if has_won { id } else { third });
+            save_vote(&disk, id, Vote { term, candidate, committed: true });
+
+            cluster.restart(id, disk).await;
+            let node = cluster.take(id);
+            let fatal = timeout(PATIENCE, node.member.fatal()).await.expect("it stops");
+            assert!(fatal.is_split(), "{fatal}");
+            node.stop().await;
+            cluster.node(leader).put("key", "second").await.expect("the others continue");
+            cluster.stop().await;
+        }
+    });
+}
+
+/// Writes a vote into the log of a stopped member.
+fn save_vote(disk: &FaultyDisk, id: MemberId, vote: Vote) {
+    let dir = Path::new("/data/member/wal");
+    let opened = kvorum_wal::open(Arc::new(disk.clone()), dir, CLUSTER, id, Default::default());
+    let Wal { log, mut writer, .. } = opened.expect("the log opens");
+    log.save_vote(vote, Box::new(drop));
+    while !writer.step().expect("the disk works").idle {}
 }
