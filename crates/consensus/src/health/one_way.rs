@@ -67,13 +67,15 @@ impl<E: Environment> Health<E> {
     /// Closes the connections to a peer that has not answered the probe of `asked_at`, if it has sent one of its own since and
     /// takes no new connection either. A firewall that drops packets leaves the old ones open for many seconds.
     ///
-    /// `asked_on` is the number of the connection that the probe has used. A newer connection is left open.
+    /// `asked_on` is the number of the connection that the probe has used. A newer connection is left open. A probe that found no
+    /// connection shows nothing about the others, and closing them would abort the attempts that are taking the peer's offers.
     pub(super) async fn close_if_blocked(&self, id: MemberId, asked_at: Duration, asked_on: u64) {
         let peer = self.peers.get(id);
         let has_probed = self.one_way.probed_at.lock().get(&id).is_some_and(|at| *at > asked_at);
         if has_probed
             && self.peers.dialer.dial(id, Channel::Control).await.is_err()
             && peer.control.connection_count() == asked_on
+            && peer.control.is_silent()
         {
             peer.close();
         }

@@ -131,6 +131,12 @@ impl<T: Transport> Calls<T> {
         drop(self.queue::<R>());
     }
 
+    /// True if the connection is open, and no reply has arrived on it since a request was sent.
+    pub(crate) fn is_silent(&self) -> bool {
+        let connection = self.connection.lock();
+        connection.as_ref().is_some_and(|it| it.pending.lock().silent_since.is_some())
+    }
+
     /// Retires the connection if no reply at all has arrived for `silence_max` after a request.
     pub(crate) fn retire_if_silent(&self, silence_max: Duration) {
         let now = self.target.dialer.greeter.clock.now();
