@@ -44,9 +44,11 @@ impl World {
             faulty: &one.faulty | &other.faulty,
             ..one
         });
-        // An election may lie between two of the writes. Writes have failed meanwhile, and the doctor may rightly say so.
+        // An election may lie between two of the writes. Writes have failed meanwhile, so the doctor may rightly say so, and
+        // name a sound member that had not answered the new leader yet.
         if self.leaders_term() != term {
             truth.writing.clear();
+            truth.faulty.clear();
         }
         if !truth.failing.is_empty() {
             self.count_fault(if truth.writing.is_empty() {
