@@ -207,7 +207,7 @@ impl World {
             FatalError::Log(_) if self.node_is(id, |node| node.rot.is_some()) => true,
             FatalError::Outdated { .. } => self.node_is(id, |it| it.is_put_back || it.is_wiped),
             FatalError::LogLost { .. } => self.has_lost_log(id),
-            _ if failure.is_split() => self.state().split_at.is_some(),
+            _ if failure.is_split() => self.shared.parent.is_some(),
             // It has no data yet, and looks for its cluster again.
             FatalError::NotAdmitted => self.has_autopilot(),
             _ if self.damage_explains(id, failure) => true,
@@ -243,7 +243,10 @@ impl World {
     /// predecessor that has not announced itself yet.
     fn has_lost_log(&self, id: MachineId) -> bool {
         let is_gone = self.member_id(id).is_some_and(|it| self.state().logs.gone.contains(&it));
-        is_gone || self.node_is(id, |node| node.is_wiped || node.is_unmounted)
+        // In a second world, that predecessor may still run in the first.
+        let may_inherit_id =
+            self.shared.parent.is_some() && self.has_autopilot() && !self.has_log(id);
+        is_gone || may_inherit_id || self.node_is(id, |node| node.is_wiped || node.is_unmounted)
     }
 
     /// Marks the damage in a member's log as found. False if there is none.
