@@ -117,7 +117,7 @@ impl<E: Environment> Health<E> {
 
     /// Checks whether a majority of the voters has free disk space, in both halves of a joint configuration. Logs every
     /// change.
-    fn check_majority(&self) {
+    pub(crate) fn check_majority(&self) {
         let now = self.raft.now();
         let leads = self.raft.leads();
         let silence_max = self.raft.election_timeout() * UNRESPONSIVE_ELECTIONS_MAX;

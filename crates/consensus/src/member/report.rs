@@ -297,6 +297,8 @@ impl<E: Environment> Member<E> {
 
     fn raft_state(&self, progress: Progress, reachable: &[MemberId]) -> RaftState {
         let Components { raft, health, writer, snapshots, .. } = &*self.inner;
+        // The regular check may be a heartbeat old, and puts fail from the moment at which the log is full.
+        health.check_majority();
         let status = self.status();
         let last = raft.log_end().max(raft.reader.applied());
         let voters = self.voters().into_iter();

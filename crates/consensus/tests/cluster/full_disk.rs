@@ -402,3 +402,17 @@ fn a_follower_whose_log_is_full_tells_the_doctor_that_it_refuses_puts() {
         cluster.stop().await;
     });
 }
+
+/// Regression: for up to a heartbeat interval after the first refusal, the doctor found nothing.
+#[test]
+fn a_leader_tells_the_doctor_at_once_that_it_refuses_puts() {
+    simulate(|| async {
+        let cluster = Cluster::start(plan(1)).await;
+        let node = cluster.node(cluster.leader().await);
+        fill(&node.disk);
+        while node.put("key", &"x".repeat(1024)).await.is_ok() {}
+        assert!(node.member.checked_report().await.raft.expect("a state").refuses_puts);
+        node.disk.set_capacity(None);
+        cluster.stop().await;
+    });
+}
