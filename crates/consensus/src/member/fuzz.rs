@@ -175,6 +175,7 @@ fn factory(answers: Vec<Bytes>) -> NetworkFactory<Script> {
         Greeter::new(1, None, transfers.warnings.clone(), transfers.clock.clone(), PATIENCE);
     let settings = Settings::new(MemberId(1), Default::default(), Vec::new());
     NetworkFactory {
+        me: settings.id,
         witness: Arc::new(Witness::new(&settings, 1, transfers.clock.clone())),
         sync_reports: Arc::new(SyncReports::new(Arc::default())),
         peers: Arc::new(Peers::new(transport, addresses, greeter, PATIENCE)),

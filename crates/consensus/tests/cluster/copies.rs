@@ -264,6 +264,22 @@ fn a_second_leader_of_one_term_stops_the_member() {
     });
 }
 
+/// A follower has voted for the leader in the next term, and the leader has lost that candidacy in a crash. Regression: openraft
+/// kept leading the old term beside the new vote, and its check of that panicked.
+#[test]
+fn a_leader_steps_down_at_a_later_vote_for_itself() {
+    simulate(|| async {
+        let (mut cluster, leader, [id, _]) = cluster_with_key().await;
+        let term = cluster.node(leader).member.status().term + 1;
+        let disk = cluster.take(id).stop().await;
+        save_vote(&disk, id, Vote { term, candidate: Some(leader), committed: false });
+        cluster.restart(id, disk).await;
+        eventually("an election", || cluster.node(leader).member.status().term > term).await;
+        cluster.all_serve().await;
+        cluster.stop().await;
+    });
+}
+
 /// Writes a vote into the log of a stopped member.
 fn save_vote(disk: &FaultyDisk, id: MemberId, vote: Vote) {
     let dir = Path::new("/data/member/wal");

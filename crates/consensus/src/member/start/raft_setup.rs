@@ -54,6 +54,7 @@ pub(super) async fn build_raft<E: Environment>(
     let witness = Arc::new(Witness::new(settings, parts.run_id, transfers.clock.clone()));
     let round_trips = Arc::new(RoundTrips::new(timeout));
     let network = NetworkFactory {
+        me: settings.id,
         peers: peers.clone(),
         transfers: transfers.clone(),
         applier: applier.clone(),

@@ -22,13 +22,14 @@ use openraft::network::{
     RaftNetworkFactory,
 };
 use openraft::raft::{
-    AppendEntriesRequest, SnapshotResponse, TransferLeaderRequest, VoteRequest, VoteResponse,
+    AppendEntriesRequest, SnapshotResponse, StreamAppendError, TransferLeaderRequest, VoteRequest,
+    VoteResponse,
 };
 use parking_lot::Mutex;
 
 use super::append_session::{AppendLink, Session};
 use super::heartbeats::{Follower, Heartbeats};
-use super::results::{Appended, Voted, call_error, codec_error, lost};
+use super::results::{Appended, Voted, call_error, codec_error, deposing_vote, lost};
 use super::state_machine::RaftSnapshot;
 use super::witness::WitnessLink;
 use crate::environment::{Channel, Direction, Runtime, Transport};
@@ -41,6 +42,7 @@ use crate::storage::{ApplierHandle, SnapshotData, Transfers};
 
 /// Creates a [`Network`] for each peer and purpose that Raft asks for.
 pub(crate) struct NetworkFactory<T: Transport> {
+    pub(crate) me: MemberId,
     pub(crate) peers: Arc<Peers<T>>,
     pub(crate) transfers: Transfers,
     pub(crate) applier: ApplierHandle,
@@ -141,6 +143,10 @@ impl<R: Runtime, T: Transport> NetStreamAppend<TypeConfig<R>> for Network<T> {
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig<R>>> + Send + Unpin + 'static,
     {
+        let ends = match &self.link {
+            Link::Peer(link) => Some((link.factory.me, link.to)),
+            Link::Witness(_) => None,
+        };
         let stream: BoxStream<'s, Appended<R>> = match (&mut self.link, self.purpose) {
             (Link::Witness(link), Purpose::Entries) => link.append(input),
             (Link::Witness(link), Purpose::Heartbeats) => {
@@ -160,7 +166,13 @@ impl<R: Runtime, T: Transport> NetStreamAppend<TypeConfig<R>> for Network<T> {
                 }))
             }
         };
-        Box::pin(async move { Ok(stream) })
+        let stream = stream.map(move |appended| match (appended, ends) {
+            (Ok(Err(StreamAppendError::HigherVote(vote))), Some((me, to))) => {
+                Ok(Err(StreamAppendError::HigherVote(deposing_vote(vote, me, to))))
+            }
+            (appended, _) => appended,
+        });
+        Box::pin(async move { Ok(stream.boxed()) })
     }
 }
 
@@ -244,7 +256,7 @@ impl<R: Runtime, T: Transport> NetSnapshot<TypeConfig<R>> for Network<T> {
                 };
             }
         };
-        let NetworkFactory { peers, transfers, applier, .. } = &*link.factory;
+        let NetworkFactory { me, peers, transfers, applier, .. } = &*link.factory;
         let sending = async {
             let transfer = transfers.begin(link.to, Direction::Sent);
             let SnapshotData::Own(info) = snapshot.snapshot else {
@@ -253,9 +265,10 @@ impl<R: Runtime, T: Transport> NetSnapshot<TypeConfig<R>> for Network<T> {
             let source = Source::new(link.to, info, transfers, applier);
             let (tx, rx) = peers.dialer.connect::<R>(link.to, Channel::Snapshot).await?;
             let ack = snapshot_send::transfer::<R>(tx, rx, source, Some(&vote)).await?;
-            let vote = codec::vote_from_wire(ack.vote).map_err(io::Error::other)?;
+            let theirs = codec::vote_from_wire(ack.vote).map_err(io::Error::other)?;
             transfer.succeed();
-            io::Result::Ok(vote)
+            let is_higher = theirs.leader_id.term > vote.leader_id.term;
+            io::Result::Ok(if is_higher { deposing_vote(theirs, *me, link.to) } else { theirs })
         };
         match R::select2(Box::pin(cancel), Box::pin(sending)).await {
             Select2::First(closed) => Err(StreamingError::Closed(closed)),

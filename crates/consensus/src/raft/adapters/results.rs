@@ -3,12 +3,13 @@
 use std::io;
 
 use kvorum_proto::peer;
+use kvorum_types::MemberId;
 use openraft::errors::{NetworkError, RPCError, Unreachable};
 use openraft::raft::{AppendEntriesResponse, StreamAppendResult, VoteResponse};
 
 use crate::environment::Runtime;
 use crate::peers::CallError;
-use crate::peers::messages::{CodecError, LogId, TypeConfig, codec};
+use crate::peers::messages::{CodecError, LogId, TypeConfig, Vote, codec};
 
 pub(super) type Appended<R> = Result<StreamAppendResult<TypeConfig<R>>, RPCError<TypeConfig<R>>>;
 
@@ -52,4 +53,16 @@ pub(super) fn append_result<R: Runtime>(
         }
     };
     Ok(response.into_stream_result(prev, last))
+}
+
+/// The vote that makes the leader `me` step down, after `voter` has answered with this higher one.
+///
+/// The higher vote may be for the leader itself: it has stood for the next term, and has crashed before it had saved its own vote.
+/// openraft would take that vote for a candidacy, and keep leading the old term beside it. So the vote is given to `voter` instead,
+/// which cannot use it, because it has voted for another member in that term.
+pub(super) fn deposing_vote(higher: Vote, me: MemberId, voter: MemberId) -> Vote {
+    match higher.leader_id.voted_for == me.0 {
+        true => Vote::new(higher.leader_id.term, voter.0),
+        false => higher,
+    }
 }
