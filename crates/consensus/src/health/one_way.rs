@@ -54,13 +54,12 @@ impl OneWayLinks {
 }
 
 impl<E: Environment> Health<E> {
-    /// Connects to a peer that answers probes, if the last attempt has failed. Otherwise a member that needs no new connection
+    /// Checks the way to a peer that answers probes, if the last attempt to connect has failed. Otherwise a member that needs no new connection
     /// would go on reporting a fault that has ended.
     pub(super) async fn retry_if_failed(&self, id: MemberId) {
         let dialer = &self.peers.dialer;
         if dialer.cannot_connect(id, Duration::ZERO) {
-            // The dialer records the result.
-            drop(dialer.connect::<E::Runtime>(id, Channel::Control).await);
+            dialer.check_again(id).await;
         }
     }
 

@@ -229,6 +229,17 @@ impl<T: Transport> Dialer<T> {
             .is_some_and(|failed| failed.start >= since && failed.end >= lately)
     }
 
+    /// Finds out whether a connection to a peer can be had again. An offer counts without being taken, because only one is open at a
+    /// time, and the caller whose attempt has failed needs it.
+    pub(crate) async fn check_again(&self, to: MemberId) {
+        if matches!(self.offers.lock().get(&to), Some(Offer::Open(_))) {
+            self.failures.lock().remove(&to);
+        } else {
+            // The attempt records its result.
+            drop(self.dial(to, Channel::Control).await);
+        }
+    }
+
     /// Keeps a connection that a peer offers, in place of its last offer.
     pub(crate) fn keep_offer(&self, from: MemberId, pipe: Pipe<T>) {
         self.offers.lock().insert(from, Offer::Open(pipe));

@@ -600,3 +600,29 @@ fn a_far_follower_serves_over_the_connections_that_its_leader_offers() {
         }
     });
 }
+
+/// Regression: after a failed attempt, the leader's test of the link took the follower's next offer, and dropped it. At some
+/// distances, the connection for entries never got one.
+#[test]
+fn a_far_follower_gets_entries_over_the_connections_that_it_offers() {
+    simulate(|| async {
+        for one_way_millis in (100..=400).step_by(20) {
+            let mut cluster = Cluster::announced(plan(3)).await;
+            let leader = cluster.leader().await;
+            let follower = cluster.other_than(leader).id;
+            let disk = cluster.take(follower).stop().await;
+            for (from, to) in [(leader, follower), (follower, leader)] {
+                cluster.network.slow_down(from, to, Duration::from_millis(one_way_millis));
+            }
+            cluster.network.block(leader, follower, Blocked::Refused);
+            cluster.node(leader).put("key", "value").await.expect("a put");
+            cluster.restart(follower, disk).await;
+            let restarted_at = now();
+            while cluster.node(follower).get_here("key").is_none() {
+                assert!(now() - restarted_at < seconds(20), "no entry at {one_way_millis} ms");
+                sleep(Duration::from_millis(100)).await;
+            }
+            cluster.stop().await;
+        }
+    });
+}
