@@ -44,11 +44,13 @@ impl World {
             faulty: &one.faulty | &other.faulty,
             ..one
         });
-        // An election may lie between two of the writes. Writes have failed meanwhile, so the doctor may rightly say so, and
-        // name a sound member that had not answered the new leader yet.
+        // An election may lie between two of the writes. Writes have failed meanwhile, so the doctor may rightly say so.
         if self.leaders_term() != term {
             truth.writing.clear();
-            truth.faulty.clear();
+            // It may also name a sound member that had not answered the new leader yet.
+            if self.leaders_term().is_some() {
+                truth.faulty.clear();
+            }
         }
         if !truth.failing.is_empty() {
             self.count_fault(if truth.writing.is_empty() {
