@@ -332,6 +332,9 @@ impl<E: Environment> PeerService<E> {
             let prev = request.last;
             let heartbeat = peer::AppendRequest { vote, prev, ..Default::default() };
             let heartbeat = codec::append_from_wire::<E::Runtime>(heartbeat).ok()?;
+            if self.stops_as_split(&heartbeat) {
+                return None;
+            }
             self.raft.openraft.append_entries(heartbeat).await.ok()?;
         }
         let request = TransferLeaderRequest::new(from_leader, request.to, last);
