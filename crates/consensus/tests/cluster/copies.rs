@@ -264,7 +264,7 @@ fn a_second_leader_of_one_term_stops_the_member() {
     });
 }
 
-/// A follower has voted for the leader in the next term, and the leader has lost that candidacy in a crash. Regression: openraft
+/// A follower has voted for the leader in the next term, which the leader's older disk has forgotten. Regression: openraft
 /// kept leading the old term beside the new vote, and its check of that panicked.
 #[test]
 fn a_leader_steps_down_at_a_later_vote_for_itself() {

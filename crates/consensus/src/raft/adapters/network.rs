@@ -56,6 +56,8 @@ pub(crate) struct NetworkFactory<T: Transport> {
 
 /// Raft's connection to one voter or learner, for either entries or heartbeats.
 pub(crate) struct Network<T: Transport> {
+    me: MemberId,
+    to: MemberId,
     purpose: Purpose,
     link: Link<T>,
 }
@@ -101,7 +103,7 @@ impl<T: Transport> NetworkFactory<T> {
                 witness: self.witness.clone(),
                 log_events: self.sync_reports.log_events.clone(),
             };
-            return Network { purpose, link: Link::Witness(link) };
+            return Network { me: self.me, to, purpose, link: Link::Witness(link) };
         }
         self.peers.addresses.set_fallback(to, &node.peer_urls);
         let peer = self.peers.get(to);
@@ -118,7 +120,7 @@ impl<T: Transport> NetworkFactory<T> {
         };
         let heartbeats = Mutex::default();
         let link = PeerLink { to, factory: self.clone(), peer, appends, heartbeats };
-        Network { purpose, link: Link::Peer(Box::new(link)) }
+        Network { me: self.me, to, purpose, link: Link::Peer(Box::new(link)) }
     }
 }
 
@@ -143,10 +145,7 @@ impl<R: Runtime, T: Transport> NetStreamAppend<TypeConfig<R>> for Network<T> {
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig<R>>> + Send + Unpin + 'static,
     {
-        let ends = match &self.link {
-            Link::Peer(link) => Some((link.factory.me, link.to)),
-            Link::Witness(_) => None,
-        };
+        let Network { me, to, .. } = *self;
         let stream: BoxStream<'s, Appended<R>> = match (&mut self.link, self.purpose) {
             (Link::Witness(link), Purpose::Entries) => link.append(input),
             (Link::Witness(link), Purpose::Heartbeats) => {
@@ -166,11 +165,11 @@ impl<R: Runtime, T: Transport> NetStreamAppend<TypeConfig<R>> for Network<T> {
                 }))
             }
         };
-        let stream = stream.map(move |appended| match (appended, ends) {
-            (Ok(Err(StreamAppendError::HigherVote(vote))), Some((me, to))) => {
+        let stream = stream.map(move |appended| match appended {
+            Ok(Err(StreamAppendError::HigherVote(vote))) => {
                 Ok(Err(StreamAppendError::HigherVote(deposing_vote(vote, me, to))))
             }
-            (appended, _) => appended,
+            appended => appended,
         });
         Box::pin(async move { Ok(stream.boxed()) })
     }
@@ -178,6 +177,20 @@ impl<R: Runtime, T: Transport> NetStreamAppend<TypeConfig<R>> for Network<T> {
 
 impl<T: Transport> Network<T> {
     async fn ask_vote<R: Runtime>(
+        &self,
+        request: VoteRequest<TypeConfig<R>>,
+        pre_vote: bool,
+    ) -> Voted<R> {
+        // A pre-vote asks for the term after this member's own.
+        let own_term = request.vote.leader_id.term.saturating_sub(pre_vote.into());
+        let mut reply = self.send_vote_request::<R>(request, pre_vote).await?;
+        if !reply.vote_granted && reply.vote.leader_id.term > own_term {
+            reply.vote = deposing_vote(reply.vote, self.me, self.to);
+        }
+        Ok(reply)
+    }
+
+    async fn send_vote_request<R: Runtime>(
         &self,
         request: VoteRequest<TypeConfig<R>>,
         pre_vote: bool,
