@@ -13,6 +13,7 @@ use crate::harness::{
     Blocked, Cluster, NOT_STRICT, Plan, body_of, eventually, now, remove, simulate, sleep, spawn,
     timeout,
 };
+use crate::slow_links;
 use crate::snapshots::count_snapshots;
 
 /// Blocks all connections to a member.
@@ -259,5 +260,63 @@ fn a_follower_whose_requests_are_lost_reports_that_it_reaches_no_leader() {
         let report = checking.await.expect("a report");
         assert_eq!(report.raft.expect("it was checked").progress(), Progress::NoLeader);
         cluster.stop().await;
+    });
+}
+
+/// Restarts a follower at a distance from its leader. The leader's port is closed to the follower, or else the follower's to the
+/// leader, and the follower then lacks a key. Returns the cluster, the leader and the follower.
+async fn with_far_follower(
+    one_way_millis: u64,
+    is_leader_closed: bool,
+) -> (Cluster, MemberId, MemberId) {
+    let mut cluster = Cluster::announced(slow_links::plan(3)).await;
+    let leader = cluster.leader().await;
+    let follower = cluster.other_than(leader).id;
+    let disk = cluster.take(follower).stop().await;
+    for (from, to) in [(leader, follower), (follower, leader)] {
+        cluster.network.slow_down(from, to, Duration::from_millis(one_way_millis));
+    }
+    if is_leader_closed {
+        cluster.network.block(follower, leader, Blocked::Refused);
+    } else {
+        cluster.network.block(leader, follower, Blocked::Refused);
+        cluster.node(leader).put("key", "value").await.expect("a put");
+    }
+    cluster.restart(follower, disk).await;
+    (cluster, leader, follower)
+}
+
+/// Regression: each probe that found no connection closed all connections to the leader. At some distances, that always aborted
+/// the attempt that had just taken the leader's offer.
+#[test]
+fn a_far_follower_serves_over_the_connections_that_its_leader_offers() {
+    simulate(|| async {
+        for one_way_millis in (100..=300).step_by(20) {
+            let (cluster, leader, follower) = with_far_follower(one_way_millis, true).await;
+            let deadline = now() + Duration::from_secs(15);
+            let node = cluster.node(follower);
+            while node.put("key", "value").await.is_err() {
+                assert!(now() < deadline, "no write at {one_way_millis} ms");
+            }
+            eventually("a probe", || node.member.reachable().contains(&leader)).await;
+            cluster.stop().await;
+        }
+    });
+}
+
+/// Regression: after a failed attempt, the leader's test of the link took the follower's next offer, and dropped it. At some
+/// distances, the connection for entries never got one.
+#[test]
+fn a_far_follower_gets_entries_over_the_connections_that_it_offers() {
+    simulate(|| async {
+        for one_way_millis in (100..=400).step_by(20) {
+            let (cluster, _, follower) = with_far_follower(one_way_millis, false).await;
+            let deadline = now() + Duration::from_secs(20);
+            while cluster.node(follower).get_here("key").is_none() {
+                assert!(now() < deadline, "no entry at {one_way_millis} ms");
+                sleep(Duration::from_millis(100)).await;
+            }
+            cluster.stop().await;
+        }
     });
 }

@@ -12,7 +12,7 @@ use kvorum_proto::admin::Severity;
 use kvorum_types::{LeaseId, MemberId};
 
 use crate::harness::{
-    Blocked, Cluster, Network, Node, Plan, eventually, grant, noise, now, simulate, sleep,
+    Cluster, Network, Node, Plan, eventually, grant, noise, now, simulate, sleep,
 };
 use crate::old_copies::is_found_out;
 use crate::snapshots::count_snapshots;
@@ -32,7 +32,7 @@ fn default_timeouts(settings: &mut Settings) {
     settings.election_timeout = seconds(1);
 }
 
-fn plan(member_count: u64) -> Plan {
+pub fn plan(member_count: u64) -> Plan {
     Plan { adjust: default_timeouts, ..Plan::members(member_count) }
 }
 
@@ -570,58 +570,6 @@ fn an_append_that_outlasts_its_clients_is_a_critical_finding() {
                 assert_eq!(kinds, [(Severity::Critical, "writes-stalled")]);
             };
             during_endless_append(&cluster, has_resets, examining).await;
-            cluster.stop().await;
-        }
-    });
-}
-
-/// Regression: each probe that found no connection closed all connections to the leader. At some distances, that always aborted
-/// the attempt that had just taken the leader's offer.
-#[test]
-fn a_far_follower_serves_over_the_connections_that_its_leader_offers() {
-    simulate(|| async {
-        for one_way_millis in (100..=300).step_by(20) {
-            let mut cluster = Cluster::announced(plan(3)).await;
-            let leader = cluster.leader().await;
-            let follower = cluster.other_than(leader).id;
-            let disk = cluster.take(follower).stop().await;
-            for (from, to) in [(leader, follower), (follower, leader)] {
-                cluster.network.slow_down(from, to, Duration::from_millis(one_way_millis));
-            }
-            cluster.network.block(follower, leader, Blocked::Refused);
-            cluster.restart(follower, disk).await;
-            let restarted_at = now();
-            let node = cluster.node(follower);
-            while node.put("key", "value").await.is_err() {
-                assert!(now() - restarted_at < seconds(15), "no write at {one_way_millis} ms");
-            }
-            eventually("a probe", || node.member.reachable().contains(&leader)).await;
-            cluster.stop().await;
-        }
-    });
-}
-
-/// Regression: after a failed attempt, the leader's test of the link took the follower's next offer, and dropped it. At some
-/// distances, the connection for entries never got one.
-#[test]
-fn a_far_follower_gets_entries_over_the_connections_that_it_offers() {
-    simulate(|| async {
-        for one_way_millis in (100..=400).step_by(20) {
-            let mut cluster = Cluster::announced(plan(3)).await;
-            let leader = cluster.leader().await;
-            let follower = cluster.other_than(leader).id;
-            let disk = cluster.take(follower).stop().await;
-            for (from, to) in [(leader, follower), (follower, leader)] {
-                cluster.network.slow_down(from, to, Duration::from_millis(one_way_millis));
-            }
-            cluster.network.block(leader, follower, Blocked::Refused);
-            cluster.node(leader).put("key", "value").await.expect("a put");
-            cluster.restart(follower, disk).await;
-            let restarted_at = now();
-            while cluster.node(follower).get_here("key").is_none() {
-                assert!(now() - restarted_at < seconds(20), "no entry at {one_way_millis} ms");
-                sleep(Duration::from_millis(100)).await;
-            }
             cluster.stop().await;
         }
     });
