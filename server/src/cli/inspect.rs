@@ -70,7 +70,8 @@ pub(crate) async fn forget(settings: &ForgetSettings) -> Result<(), Failure> {
     }
     if *fact == Fact::Damage && !was_recorded {
         outln!(
-            "a corrupt log stays `damaged`: replace the member, or see `kvorum snapshot salvage`"
+            "a corrupt log stays `damaged`: only if `kvorum inspect` shows that state, replace the member, or see `kvorum snapshot \
+             salvage`"
         );
     }
     Ok(())
