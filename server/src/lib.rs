@@ -135,7 +135,7 @@
 //! | `doctor` | samples of a member, reports between members, and the findings that follow from them |
 //! | `net` | sockets, certificates, connections |
 //! | `telemetry` | logs, metrics, traces |
-//! | `tasks` | work in the background: auto-compaction, corruption checks, the timeline |
+//! | `tasks` | work in the background: auto-compaction, corruption checks, the revision times |
 //! | `limits` | memory limits, quota, free disk space, fair admission |
 //! | `storage` | the machine's view of a member's directories: mounts, owners, permissions, deletion |
 //! | [`config`] | settings, from flags, variables and files |

@@ -7,11 +7,11 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use crate::error::{Failure, TimeError, Unavailable};
+use crate::lookup;
 use crate::mark_index::{Position, Update};
 use crate::mark_source::MarkSource;
 use crate::rows::{Series, Single};
 use crate::stretches::{Setbacks, check_stretches};
-use crate::timeline;
 use crate::uptime;
 use crate::usage::{self, UsageSample};
 use crate::worker::{Options, Worker};
@@ -103,9 +103,9 @@ impl Catalog {
         let confirmed = found.and_then(|(position, row)| {
             // The run that includes the oldest revision may have begun before it, and has no row then.
             let hint = row.map_or(source.oldest_revision(), |row| row.revision);
-            timeline::revision_near(source, second, position.revision, hint)
+            lookup::revision_near(source, second, position.revision, hint)
         });
-        let revision = confirmed.map_or_else(|| timeline::newest_marked(source, second), Ok)?;
+        let revision = confirmed.map_or_else(|| lookup::newest_marked(source, second), Ok)?;
         let has_stretches = self.setbacks.lock().update(source);
         if has_stretches {
             check_stretches(source, revision, second, now)?;

@@ -24,10 +24,10 @@ mod error;
 mod rows;
 mod worker;
 
+mod lookup;
 mod mark_index;
 mod mark_source;
 mod stretches;
-mod timeline;
 mod uptime;
 mod usage;
 
@@ -35,7 +35,7 @@ mod catalog;
 
 pub use catalog::{Catalog, Erasure, Progress, ScrubRecord};
 pub use error::{Failure, TimeError, Unavailable};
+pub use lookup::revision_at;
 pub use mark_source::{MarkSource, Marks};
 pub use stretches::{SETBACK_SECONDS_MAX, check_stretches};
-pub use timeline::revision_at;
 pub use usage::UsageSample;

@@ -1,6 +1,6 @@
 //! The index of time marks: for each second with writes, a revision that was written in it.
 //!
-//! A mark replaces the rows of all later seconds, as it wins over them in [`crate::timeline`]. So seconds and revisions
+//! A mark replaces the rows of all later seconds, as it wins over them in [`crate::lookup`]. So seconds and revisions
 //! ascend together, and a lookup is one seek. Marks without a time have no row.
 
 use kvorum_mvcc::TimeMark;

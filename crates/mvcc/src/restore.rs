@@ -13,7 +13,7 @@ use crate::segment::{
     Compressor, KeptFiles, Listing, Revisions, SegmentDirectory, SegmentFile, SegmentWriter,
 };
 use crate::stream::changes_in;
-use crate::timeline::TimeMark;
+use crate::time_marks::TimeMark;
 
 /// Builds a store from the blocks of an [`Export`](crate::Export). No other store changes. If it is dropped, its files
 /// are unused.

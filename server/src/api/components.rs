@@ -19,8 +19,8 @@ use crate::net::busy_poll::BusyPoll;
 use crate::storage::Storage;
 use crate::tasks::backup_status::BackupStatus;
 use crate::tasks::erasure::Eraser;
+use crate::tasks::revision_times::RevisionTimes;
 use crate::tasks::scrubber::Scrubber;
-use crate::tasks::timeline::Timeline;
 use crate::tasks::usage::UsageLog;
 use crate::telemetry::metrics::Metrics;
 use crate::telemetry::slow_requests::SlowRequests;
@@ -86,7 +86,7 @@ pub(crate) struct Maintenance {
     /// Connections to other members, over which hashes are compared.
     pub(crate) transport: Arc<PeerTransport>,
     /// Finds revisions by time.
-    pub(crate) timeline: Arc<Timeline>,
+    pub(crate) revision_times: Arc<RevisionTimes>,
     /// True if the embedding program has supplied the clock, as the test kit does.
     pub(crate) has_custom_clock: bool,
     /// The usage by folder over time.

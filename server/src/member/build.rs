@@ -28,8 +28,8 @@ use crate::net::certificates::MemberTls;
 use crate::net::sockets::Sockets;
 use crate::storage::{Presence, Storage, guard};
 use crate::tasks::erasure::Eraser;
+use crate::tasks::revision_times::RevisionTimes;
 use crate::tasks::scrubber::Scrubber;
-use crate::tasks::timeline::Timeline;
 use crate::tasks::usage::UsageLog;
 use crate::telemetry::metrics::Metrics;
 use crate::telemetry::slow_requests::SlowRequests;
@@ -133,7 +133,7 @@ fn maintenance(
         scrubber: Scrubber::new(member, catalog.clone(), clock(), wall_clock()),
         eraser: Eraser::new(member, catalog.clone(), usage_log.clone(), clock(), wall_clock()),
         usage_log,
-        timeline: Timeline::of(member, catalog, clock(), wall_clock(), &spec.config),
+        revision_times: RevisionTimes::of(member, catalog, clock(), wall_clock(), &spec.config),
         has_custom_clock: spec.has_custom_clock,
         transport,
         backups: Arc::default(),

@@ -13,7 +13,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
-use super::timeline::Timeline;
+use super::revision_times::RevisionTimes;
 use crate::config::AutoCompaction;
 
 /// Runs auto-compaction until the member stops, except while `is_suspended`.
@@ -24,7 +24,7 @@ use crate::config::AutoCompaction;
 /// - With `has_custom_clock` they count as old, because a test writes keys, moves its clock forward, and expects a compaction.
 pub(crate) async fn run(
     member: CoreMember,
-    timeline: Arc<Timeline>,
+    revision_times: Arc<RevisionTimes>,
     clock: Clock,
     has_custom_clock: bool,
     policy: AutoCompaction,
@@ -48,10 +48,10 @@ pub(crate) async fn run(
         let revision_time = if has_custom_clock { now_without_jump } else { now };
         polled_at = now;
         polled_instant = Instant::now();
-        if schedule.needs_timeline(now) {
-            let timeline = timeline.clone();
-            let expired = spawn_blocking(move || timeline.expired_revisions()).await;
-            schedule.record_timeline(expired.ok().flatten(), now);
+        if schedule.needs_revision_times(now) {
+            let revision_times = revision_times.clone();
+            let expired = spawn_blocking(move || revision_times.expired_revisions()).await;
+            schedule.record_revision_times(expired.ok().flatten(), now);
         }
         let may_compact = member.status().is_leader && !is_suspended(&member);
         let facts = Facts { revision, revision_time, may_compact };

@@ -1,5 +1,5 @@
 //! Work that a member does in the background, each as a future that runs until the member stops: [`auto_compaction`] and
-//! compaction [`near_quota`], [`corruption`] checks, indexing its [`timeline`], sampling its
+//! compaction [`near_quota`], [`corruption`] checks, indexing its [`revision_times`], sampling its
 //! [`usage`], and publishing its [`attributes`].
 //! `member/lifecycle/start.rs` spawns them. The threads of the backups publish their [`backup_status`] here.
 //!
@@ -13,6 +13,6 @@ pub(crate) mod erasure;
 pub(crate) mod mended_read;
 pub(crate) mod near_quota;
 pub(crate) mod observer;
+pub(crate) mod revision_times;
 pub(crate) mod scrubber;
-pub(crate) mod timeline;
 pub(crate) mod usage;

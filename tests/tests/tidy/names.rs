@@ -105,7 +105,7 @@ const PARSING_FILES: &[&str] = &[
     "crates/mvcc/src/segment/load.rs",
     "crates/mvcc/src/segment/read.rs",
     "crates/mvcc/src/stream/block.rs",
-    "crates/mvcc/src/timeline.rs",
+    "crates/mvcc/src/time_marks.rs",
     "crates/mvcc/src/varint.rs",
     "crates/peer/src/frame.rs",
     "crates/peer/src/handshake.rs",

@@ -16,7 +16,7 @@ use crate::error::{ReadError, RestoreError};
 use crate::sealed::Sealed;
 use crate::segment::{KeptFiles, Revisions};
 use crate::tail::Tail;
-use crate::timeline::TimeMark;
+use crate::time_marks::TimeMark;
 use crate::view::View;
 
 /// Returns the changes of a state in blocks, oldest first. It keeps the segments of the state.

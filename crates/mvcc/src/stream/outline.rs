@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use super::pack::{BlockFill, PackLimits};
 use crate::sealed::Sealed;
 use crate::segment::{Seal, Segment};
-use crate::timeline::{EXPORTED_MAX, TimeMark};
+use crate::time_marks::{EXPORTED_MAX, TimeMark};
 
 /// A segment's marks are cached only if it has this many records for each, so they take at most a quarter of a byte a record.
 /// Other segments are visited for their marks, which ends after this many times [`EXPORTED_MAX`] records.

@@ -4,7 +4,7 @@
 //!
 //! | source | clock | covers |
 //! |---|---|---|
-//! | the [`Timeline`] | the time marks, confirmed by the member's uptime | all runs of the member |
+//! | the [`RevisionTimes`] | the time marks, confirmed by the member's uptime | all runs of the member |
 //! | samples in memory | the monotonic one | this run; also revisions without a time, and members without a catalog |
 //!
 //! Both wait on a monotonic clock, so no jump of a wall clock deletes history early.
@@ -24,8 +24,8 @@ const REVISIONS_INTERVAL: Duration = Duration::from_secs(5 * 60);
 /// Maximum time between two compactions when history is retained for a period.
 const COMPACTION_INTERVAL_MAX: Duration = Duration::from_secs(60 * 60);
 
-/// Maximum time between two reads of the timeline. Each saves the uptime, so a kill loses no more of it than this.
-const TIMELINE_INTERVAL_MAX: Duration = Duration::from_secs(60);
+/// Maximum time between two reads of the revision times. Each saves the uptime, so a kill loses no more of it than this.
+const REVISION_TIMES_INTERVAL_MAX: Duration = Duration::from_secs(60);
 
 const SAMPLES_PER_COMPACTION: u32 = 10;
 
@@ -51,7 +51,7 @@ pub struct Facts {
 
 /// The newest revision that is older than the retention, by two records that outlast a restart.
 #[derive(Clone, Copy, Debug)]
-pub struct Timeline {
+pub struct RevisionTimes {
     /// By the time marks in the store, and the wall clock.
     pub by_marks: i64,
     /// By the uptime in the catalog.
@@ -74,9 +74,9 @@ pub struct Schedule {
     compacted_at: Duration,
     /// The revision of that compaction; 0 before the first.
     compact_revision: i64,
-    timeline_due_at: Duration,
-    /// The newest revision that is old by the timeline, until a compaction is tried.
-    expired_by_timeline: Option<i64>,
+    revision_times_due_at: Duration,
+    /// The newest revision that is old by the revision times, until a compaction is tried.
+    expired_by_revision_times: Option<i64>,
 }
 
 impl Schedule {
@@ -89,8 +89,8 @@ impl Schedule {
             last_revision: 0,
             compacted_at: now,
             compact_revision: 0,
-            timeline_due_at: now,
-            expired_by_timeline: None,
+            revision_times_due_at: now,
+            expired_by_revision_times: None,
         }
     }
 
@@ -99,19 +99,19 @@ impl Schedule {
         self.sample_interval().min(POLL_INTERVAL_MAX)
     }
 
-    /// True if it is time for [`Schedule::record_timeline`].
-    pub fn needs_timeline(&self, now: Duration) -> bool {
-        matches!(self.retention, Retention::Age(_)) && now >= self.timeline_due_at
+    /// True if it is time for [`Schedule::record_revision_times`].
+    pub fn needs_revision_times(&self, now: Duration) -> bool {
+        matches!(self.retention, Retention::Age(_)) && now >= self.revision_times_due_at
     }
 
-    /// Takes the timeline whose reading began at `now`; `None` if it could not be read.
-    pub fn record_timeline(&mut self, timeline: Option<Timeline>, now: Duration) {
-        let interval = self.sample_interval().clamp(POLL_INTERVAL_MAX, TIMELINE_INTERVAL_MAX);
-        self.timeline_due_at = now.saturating_add(interval);
+    /// Takes the revision times whose reading began at `now`; `None` if they could not be read.
+    pub fn record_revision_times(&mut self, revision_times: Option<RevisionTimes>, now: Duration) {
+        let interval = self.sample_interval().clamp(POLL_INTERVAL_MAX, REVISION_TIMES_INTERVAL_MAX);
+        self.revision_times_due_at = now.saturating_add(interval);
         // Neither record is believed alone: a wall clock may jump, and the catalog may be stale.
-        self.expired_by_timeline = timeline.and_then(|timeline| {
-            let expired = timeline.by_marks.min(timeline.by_uptime);
-            (expired > timeline.oldest_revision).then_some(expired)
+        self.expired_by_revision_times = revision_times.and_then(|revision_times| {
+            let expired = revision_times.by_marks.min(revision_times.by_uptime);
+            (expired > revision_times.oldest_revision).then_some(expired)
         });
     }
 
@@ -120,12 +120,12 @@ impl Schedule {
         let by_samples = self.take_samples(facts, now).filter(|_| self.is_due(self.sampled_at));
         // The first compaction after a start waits for no interval, or a member that restarts often would never compact.
         let is_due = self.compact_revision == 0 || self.is_due(now);
-        let by_timeline = self.expired_by_timeline.filter(|_| is_due);
-        let revision = by_samples.max(by_timeline)?;
+        let by_revision_times = self.expired_by_revision_times.filter(|_| is_due);
+        let revision = by_samples.max(by_revision_times)?;
         if revision <= self.compact_revision || !facts.may_compact {
             return None;
         }
-        self.expired_by_timeline = None;
+        self.expired_by_revision_times = None;
         Some(revision)
     }
 
@@ -240,17 +240,20 @@ mod tests {
     }
 
     #[test]
-    fn the_timeline_is_read_each_minute_and_followed_once_in_each_period() {
-        let timeline =
-            |by_marks, by_uptime| Some(Timeline { by_marks, by_uptime, oldest_revision: 1 });
+    fn the_revision_times_is_read_each_minute_and_followed_once_in_each_period() {
+        let revision_times =
+            |by_marks, by_uptime| Some(RevisionTimes { by_marks, by_uptime, oldest_revision: 1 });
         let mut schedule = by_age(30);
-        assert!(schedule.needs_timeline(Duration::ZERO));
-        schedule.record_timeline(timeline(7, 20), Duration::ZERO);
-        assert!(!schedule.needs_timeline(MINUTE * 59 / 60) && schedule.needs_timeline(MINUTE));
+        assert!(schedule.needs_revision_times(Duration::ZERO));
+        schedule.record_revision_times(revision_times(7, 20), Duration::ZERO);
+        assert!(
+            !schedule.needs_revision_times(MINUTE * 59 / 60)
+                && schedule.needs_revision_times(MINUTE)
+        );
         assert_eq!(schedule.decide(Facts { may_compact: false, ..leader(20) }, MINUTE), None);
         assert_eq!(schedule.decide(leader(20), MINUTE), Some(7));
         schedule.record_compaction(7);
-        schedule.record_timeline(timeline(20, 9), MINUTE);
+        schedule.record_revision_times(revision_times(20, 9), MINUTE);
         assert_eq!(schedule.decide(leader(20), 29 * MINUTE), None);
         assert_eq!(schedule.decide(leader(20), 30 * MINUTE), Some(9));
     }

@@ -41,7 +41,7 @@ use crate::api::grpc::Watches;
 use crate::limits::memory::MemoryMonitor;
 use crate::net::sockets::BoundUrls;
 use crate::tasks::corruption::ChecksDone;
-use crate::tasks::timeline::Timeline;
+use crate::tasks::revision_times::RevisionTimes;
 use crate::telemetry::metrics::{MetricsThread, Pages};
 #[cfg(feature = "traces")]
 use crate::telemetry::traces::Exporter;
@@ -82,7 +82,7 @@ struct Running {
     ports: OpenPorts,
     member: CoreMember,
     watches: Watches,
-    timeline: Arc<Timeline>,
+    revision_times: Arc<RevisionTimes>,
     workers: WorkerThreads,
 
     _memory_monitor: Option<MemoryMonitor>,

@@ -134,7 +134,7 @@ impl Running {
             ports,
             member: member.clone(),
             watches,
-            timeline: maintenance.timeline.clone(),
+            revision_times: maintenance.revision_times.clone(),
             workers,
             _memory_monitor: memory_monitor,
             #[cfg(feature = "traces")]
@@ -206,7 +206,8 @@ impl Running {
     fn spawn_background_tasks(&mut self, components: &Components, checks_done: Arc<ChecksDone>) {
         let Components { config, clock, resources, telemetry, maintenance, .. } =
             components.clone();
-        let Maintenance { transport, timeline, scrubber, eraser, usage_log, .. } = maintenance;
+        let Maintenance { transport, revision_times, scrubber, eraser, usage_log, .. } =
+            maintenance;
         let space = resources.space;
         let member = || self.member.clone();
         if let Some(busy_poll) = &resources.busy_poll {
@@ -217,7 +218,7 @@ impl Running {
             }
         }
         let indexed_revision = telemetry.metrics.catalog.indexed_revision.clone();
-        self.tasks.spawn(timeline.clone().run(member(), indexed_revision));
+        self.tasks.spawn(revision_times.clone().run(member(), indexed_revision));
         let policy = config.maintenance.auto_compaction;
         if let Some(quota_bytes) =
             space.quota_bytes().filter(|_| config.maintenance.compact_near_quota)
@@ -226,7 +227,7 @@ impl Running {
         }
         self.tasks.spawn(auto_compaction::run(
             member(),
-            timeline,
+            revision_times,
             clock,
             maintenance.has_custom_clock,
             policy,

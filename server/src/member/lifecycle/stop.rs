@@ -76,12 +76,12 @@ impl Running {
     /// Joins the threads. The result is known only now: the last sync may fail, and a thread may hang.
     pub(super) fn join_threads(self, progress: &StartProgress) -> Result<(), FatalError> {
         drop(self.backups);
-        let Running { tasks, ports, member, timeline, mut workers, metrics, .. } = self;
+        let Running { tasks, ports, member, revision_times, mut workers, metrics, .. } = self;
         drop(tasks);
         metrics.shut_down(END_TIME_MAX);
         // A request may hang in the same disk call as a worker.
         ports.shut_down(END_TIME_MAX);
-        timeline.close();
+        revision_times.close();
         if let Err(worker) = workers.join(|| progress.written_at()) {
             member.fail(Hung { worker, time: END_TIME_MAX });
         }

@@ -12,7 +12,7 @@ use kvorum_consensus::Clock;
 use kvorum_judges::history::ClockJump;
 use kvorum_mvcc::Read;
 use kvorum_policy::compaction::near_quota::{self, Action, Gain, NearQuota, Step};
-use kvorum_policy::compaction::periodic::{self, Retention, Schedule, Timeline};
+use kvorum_policy::compaction::periodic::{self, Retention, RevisionTimes, Schedule};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
@@ -94,9 +94,10 @@ impl Compactor {
         let has_catalog = self.world.random(2) == 0;
         while !self.world.is_over() {
             if let Retention::Age(age) = retention
-                && schedule.needs_timeline(now())
+                && schedule.needs_revision_times(now())
             {
-                schedule.record_timeline(has_catalog.then(|| self.timeline(age)), now());
+                schedule
+                    .record_revision_times(has_catalog.then(|| self.revision_times(age)), now());
             }
             let facts = periodic::Facts {
                 revision: self.revision(),
@@ -112,12 +113,12 @@ impl Compactor {
         }
     }
 
-    /// A timeline of which one record is true, and the other takes all history for old.
-    fn timeline(&self, age: Duration) -> Timeline {
+    /// Revision times of which one record is true, and the other takes all history for old.
+    fn revision_times(&self, age: Duration) -> RevisionTimes {
         let mut records = [self.revision_before(nanos(age)).min(self.revision()), self.revision()];
         records.rotate_left(self.world.random(2) as usize);
         let oldest_revision = self.member.reader().store().compact_revision().max(1);
-        Timeline { by_marks: records[0], by_uptime: records[1], oldest_revision }
+        RevisionTimes { by_marks: records[0], by_uptime: records[1], oldest_revision }
     }
 
     async fn near_quota(self, quota_bytes: u64) {

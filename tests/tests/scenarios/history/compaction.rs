@@ -1,4 +1,4 @@
-//! Periodic auto-compaction by the timeline.
+//! Periodic auto-compaction by the times of the revisions.
 
 use std::time::Duration;
 

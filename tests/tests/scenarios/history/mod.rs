@@ -1,4 +1,4 @@
-//! History by time: reads at a time, the changes of a key, the catalog, and auto-compaction by the timeline.
+//! History by time: reads at a time, the changes of a key, the catalog, and auto-compaction by the times of the revisions.
 //!
 //! The members' wall clocks stand at times that the tests set.
 

@@ -22,9 +22,9 @@ const PAGE_BYTES_MAX: usize = 1024 * 1024;
 pub(crate) async fn revision_at(call: Call<'_>) -> Result<Bytes, CallError> {
     let RevisionAtRequest { unix_seconds, serializable } = call.decode()?;
     let view = admit(&call, serializable).await?;
-    let timeline = call.context.maintenance(&call.permit).timeline.clone();
+    let revision_times = call.context.maintenance(&call.permit).revision_times.clone();
     let find = move |_: &_| {
-        Ok(RevisionAtResponse { revision: timeline.revision_at(&view, unix_seconds)? })
+        Ok(RevisionAtResponse { revision: revision_times.revision_at(&view, unix_seconds)? })
     };
     call.reads().answer(Size::of(true), find).await
 }

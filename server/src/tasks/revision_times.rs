@@ -1,4 +1,4 @@
-//! The member's timeline: the revision that was current at a time, and the catalog that indexes it.
+//! The times of the member's revisions: the revision that was current at a time, and the catalog that indexes that.
 //!
 //! The time marks in the store are the authority. A member without a real data directory has no catalog, and scans them.
 
@@ -24,7 +24,7 @@ const INDEX_INTERVAL: Duration = Duration::from_secs(10);
 const EMPTY_REVISION: i64 = 1;
 
 /// Lookups by time in one member's history. Methods that are not `async` may block for a second.
-pub(crate) struct Timeline {
+pub(crate) struct RevisionTimes {
     catalog: Option<Catalog>,
     store: StoreReader,
     clock: Clock,
@@ -35,15 +35,15 @@ pub(crate) struct Timeline {
     recorded_at: Mutex<Duration>,
 }
 
-impl Timeline {
-    /// The timeline of `member`, which marks its entries by `wall_clock` from now on.
+impl RevisionTimes {
+    /// The revision times of `member`, which marks its entries by `wall_clock` from now on.
     pub(crate) fn of(
         member: &CoreMember,
         catalog: Option<Catalog>,
         clock: Clock,
         wall_clock: WallClock,
         config: &MemberConfig,
-    ) -> Arc<Timeline> {
+    ) -> Arc<RevisionTimes> {
         member.set_wall_clock(wall_clock.clone());
         let retention = match config.maintenance.auto_compaction {
             AutoCompaction::Periodic(retention) => Some(retention),
@@ -51,7 +51,7 @@ impl Timeline {
         };
         let store = member.reader().store().clone();
         let recorded_at = Mutex::new(clock.now());
-        Arc::new(Timeline { catalog, store, clock, wall_clock, retention, recorded_at })
+        Arc::new(RevisionTimes { catalog, store, clock, wall_clock, retention, recorded_at })
     }
 
     /// The revision of `view` that was current at the end of a second since the Unix epoch.
@@ -64,17 +64,21 @@ impl Timeline {
     }
 
     /// Records the uptime, and finds the newest revisions that are older than the retention.
-    pub(crate) fn expired_revisions(&self) -> Option<periodic::Timeline> {
+    pub(crate) fn expired_revisions(&self) -> Option<periodic::RevisionTimes> {
         let by_uptime = self.record_uptime()?;
         // A mark stands for a whole second, and all of it must be old enough.
         let age = self.retention?.as_millis().div_ceil(1000) + 1;
         let second = self.wall_clock.unix_seconds().checked_sub(u64::try_from(age).ok()?)?;
         let by_marks = self.revision_at(&self.store.view(), second).ok()?;
-        Some(periodic::Timeline { by_marks, by_uptime, oldest_revision: self.oldest_revision() })
+        Some(periodic::RevisionTimes {
+            by_marks,
+            by_uptime,
+            oldest_revision: self.oldest_revision(),
+        })
     }
 
     /// Keeps the catalog's index up to date until the member stops. While nothing changes, the catalog is not touched.
-    pub(crate) async fn run(self: Arc<Timeline>, member: CoreMember, indexed_revision: Gauge) {
+    pub(crate) async fn run(self: Arc<RevisionTimes>, member: CoreMember, indexed_revision: Gauge) {
         let Some(catalog) = &self.catalog else { return };
         // Until then the store may be behind the index.
         while member.caught_up().await.is_err() {
