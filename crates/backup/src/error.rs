@@ -2,7 +2,7 @@
 
 use std::io;
 
-use crate::name::{Dated, LineId};
+use crate::name::{Dated, TimelineId};
 
 /// The reason why a location could not be used, or a state could not be read from it.
 #[derive(Debug, thiserror::Error)]
@@ -21,14 +21,14 @@ pub enum Error {
     Gone(String),
     /// The chain of changes is broken.
     #[error(
-        "an object is missing: {line}/changes-{:012}-..., with the changes after revision {}; the last state \
+        "an object is missing: {timeline}/changes-{:012}-..., with the changes after revision {}; the last state \
          that can be restored from this chain is {end}",
         end.point.index,
         end.point.revision
     )]
     Missing {
         /// The folder of the cluster.
-        line: LineId,
+        timeline: TimelineId,
         /// The state at which the chain ends.
         end: Dated,
     },
@@ -49,7 +49,7 @@ pub enum Error {
     #[error(
         "a copy of this cluster has uploaded to its folder {0}: give the copy another location"
     )]
-    Diverged(LineId),
+    Diverged(TimelineId),
     /// The location has no backups.
     #[error("there are no backups")]
     Empty,

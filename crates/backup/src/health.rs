@@ -38,8 +38,8 @@ impl Health {
         match event {
             Event::Saved(saved) => self.adopt(saved.state.point.revision, Duration::ZERO, saved.at),
             Event::Lost => self.revision = Some(0),
-            Event::Listed(line) => {
-                let end = line.newest_span().map(|span| span.end);
+            Event::Listed(timeline) => {
+                let end = timeline.newest_span().map(|span| span.end);
                 let revision = end.map_or(0, |end| end.point.revision);
                 if self.revision.is_none_or(|known| known == 0 || revision < known) {
                     let seconds =
@@ -60,20 +60,20 @@ impl Health {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::line::tests::line;
     use crate::name::tests::{changes, full};
+    use crate::timeline::tests::timeline;
     use crate::upload::Saved;
 
     #[test]
     fn the_figure_ages_through_a_change_of_leader_and_drops_with_a_lost_object() {
         let seconds = Duration::from_secs;
         let mut health = Health::new(seconds(0));
-        health.note(&Event::Listed(&line(&[full(10), changes(10, 20)])), seconds(1), 500);
+        health.note(&Event::Listed(&timeline(&[full(10), changes(10, 20)])), seconds(1), 500);
         assert_eq!((health.revision(), health.age(seconds(1))), (Some(20), seconds(480)));
         health.adopt(30, seconds(2), seconds(10));
         health.note(&Event::Leads(true), seconds(20), 520);
         assert_eq!((health.revision(), health.age(seconds(20))), (Some(30), seconds(12)));
-        health.note(&Event::Listed(&line(&[full(10), changes(20, 30)])), seconds(30), 530);
+        health.note(&Event::Listed(&timeline(&[full(10), changes(20, 30)])), seconds(30), 530);
         assert_eq!((health.revision(), health.age(seconds(30))), (Some(10), seconds(520)));
         health.note(&Event::Lost, seconds(31), 531);
         assert_eq!(health.revision(), Some(0));

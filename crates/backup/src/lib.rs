@@ -2,7 +2,7 @@
 //! delete what a kept state needs, or return another state than the one that was asked for.
 //!
 //! ```text
-//!  full ----changes----changes----merged------changes--     one line for each cluster
+//!  full ----changes----changes----merged------changes--     one timeline for each cluster
 //!                         full                  full
 //! ```
 //!
@@ -13,7 +13,7 @@
 //! | module | job |
 //! |---|---|
 //! | `location`, `stores` | the blocking interface of a store; folders, buckets and their credentials |
-//! | `name`, `note`, `line`, `lineage` | names; the objects of one cluster; clusters that were restored from each other |
+//! | `name`, `note`, `timeline`, `lineage` | names; the objects of one cluster; clusters that were restored from each other |
 //! | `part`, `keys`, `changes` | the bytes of an object: frames, encryption, changes |
 //! | `upload`, `retention`, `scrub`, `prune` | writing, merging, reading back and deleting |
 //! | `health`, `sharing`, `hold` | the decisions of every member: is it backed up, does it see the location, what does it keep |
@@ -29,7 +29,6 @@ mod fetch;
 mod health;
 mod hold;
 mod keys;
-mod line;
 mod lineage;
 mod location;
 mod name;
@@ -42,6 +41,7 @@ mod scrub;
 mod sharing;
 #[cfg(feature = "stores")]
 mod stores;
+mod timeline;
 mod upload;
 
 pub use automatic::{AutomaticRestore, BUMP_REVISION};
@@ -50,14 +50,14 @@ pub use fetch::{Fetched, Selection, fetch, fetch_span};
 pub use health::Health;
 pub use hold::{FreeSpace, Hold, Holding};
 pub use keys::{Identities, Recipients};
-pub use line::{Line, Span};
-pub use lineage::{Choice, Lines};
+pub use lineage::{Choice, Timelines};
 pub use location::{Location, Store, Upload};
-pub use name::{Dated, LineId, Object, Point, Stamp, utc};
+pub use name::{Dated, Object, Point, Stamp, TimelineId, utc};
 pub use plan::Target;
 pub use prune::Pruning;
 pub use retention::Retention;
 pub use sharing::{Landmark, Sharing};
 #[cfg(feature = "stores")]
 pub use stores::{Access, Executor, open_witness};
+pub use timeline::{Span, Timeline};
 pub use upload::{Done, Event, Job, Saved, Source, UploadOptions, Uploader};

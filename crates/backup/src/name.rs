@@ -7,7 +7,7 @@ use kvorum_types::ClusterId;
 
 /// The folder of one cluster. Clusters that were bootstrapped with the same flags differ in their history.
 #[derive(Clone, Copy, Debug, Default, Eq, Ord, PartialEq, PartialOrd)]
-pub struct LineId {
+pub struct TimelineId {
     /// The id of the cluster.
     pub cluster: ClusterId,
     /// Its history.
@@ -28,7 +28,7 @@ pub struct Point {
 pub struct Stamp {
     /// The wall clock, in seconds since the Unix epoch. It may jump.
     pub seconds: u64,
-    /// Seconds by monotonic clocks, added up over all uploaders of a line.
+    /// Seconds by monotonic clocks, added up over all uploaders of a timeline.
     pub uptime: u64,
 }
 
@@ -52,7 +52,7 @@ pub(crate) enum Kind {
 /// An object, as its name describes it.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Object {
-    pub(crate) line: LineId,
+    pub(crate) timeline: TimelineId,
     pub(crate) kind: Kind,
     /// The state that it continues. For a full backup that is its own.
     pub(crate) from: Point,
@@ -69,16 +69,16 @@ pub struct Object {
 const KINDS: [(Kind, &str); 3] =
     [(Kind::Full, "full"), (Kind::Changes, "changes"), (Kind::Merged, "merged")];
 
-impl LineId {
-    pub(crate) fn of(origin: RestoredFrom) -> LineId {
-        LineId { cluster: origin.cluster, history: origin.history }
+impl TimelineId {
+    pub(crate) fn of(origin: RestoredFrom) -> TimelineId {
+        TimelineId { cluster: origin.cluster, history: origin.history }
     }
 
     /// None for a folder that this crate would not create.
-    pub fn parse(text: &str) -> Option<LineId> {
+    pub fn parse(text: &str) -> Option<TimelineId> {
         let (cluster, history) = text.split_once('-')?;
         let number = |text| u64::from_str_radix(text, 16).ok();
-        let id = LineId { cluster: ClusterId(number(cluster)?), history: number(history)? };
+        let id = TimelineId { cluster: ClusterId(number(cluster)?), history: number(history)? };
         (id.to_string() == text).then_some(id)
     }
 
@@ -101,7 +101,7 @@ impl Stamp {
 
 impl Object {
     /// None for a name that this crate would not write.
-    pub(crate) fn parse(line: LineId, file: &str, bytes: u64) -> Option<Object> {
+    pub(crate) fn parse(timeline: TimelineId, file: &str, bytes: u64) -> Option<Object> {
         let (word, rest) = file.split_once('-')?;
         let kind = KINDS.iter().find(|(_, name)| *name == word)?.0;
         let [from_index, index, from_revision, revision, seconds, uptime, generation] =
@@ -109,7 +109,7 @@ impl Object {
         let from = Point { index: from_index, revision: from_revision.try_into().ok()? };
         let to = Point { index, revision: revision.try_into().ok()? };
         let stamp = Stamp { seconds, uptime };
-        let object = Object { line, kind, from, to, stamp, generation, bytes };
+        let object = Object { timeline, kind, from, to, stamp, generation, bytes };
         (object.file() == file).then_some(object)
     }
 
@@ -154,7 +154,7 @@ pub(crate) fn numbers<const COUNT: usize>(text: &str) -> Option<[u64; COUNT]> {
     parsed.try_into().ok()
 }
 
-impl fmt::Display for LineId {
+impl fmt::Display for TimelineId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}-{:x}", self.cluster, self.history)
     }
@@ -162,7 +162,7 @@ impl fmt::Display for LineId {
 
 impl fmt::Display for Object {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.line, self.file())
+        write!(f, "{}/{}", self.timeline, self.file())
     }
 }
 
@@ -185,9 +185,17 @@ pub(crate) mod tests {
     /// An object of the first generation whose revisions and times equal its indexes.
     pub(crate) fn object(kind: Kind, from: u64, to: u64) -> Object {
         let point = |index: u64| Point { index, revision: index.cast_signed() };
-        let line = LineId::default();
+        let timeline = TimelineId::default();
         let stamp = Stamp { seconds: to, uptime: to };
-        Object { line, kind, from: point(from), to: point(to), stamp, generation: 1, bytes: 100 }
+        Object {
+            timeline,
+            kind,
+            from: point(from),
+            to: point(to),
+            stamp,
+            generation: 1,
+            bytes: 100,
+        }
     }
 
     pub(crate) fn full(at: u64) -> Object {
@@ -200,18 +208,18 @@ pub(crate) mod tests {
 
     #[test]
     fn names_are_read_back_and_foreign_ones_are_passed_over() {
-        let line = LineId::parse("a1-b2").unwrap();
+        let timeline = TimelineId::parse("a1-b2").unwrap();
         let file = "changes-000000000007-000000000009-3-5-1798279500-60-4";
-        let object = Object::parse(line, file, 1).unwrap();
+        let object = Object::parse(timeline, file, 1).unwrap();
         assert_eq!(object.from, Point { index: 7, revision: 3 });
         assert_eq!(object.to, Point { index: 9, revision: 5 });
         assert_eq!(object.stamp, Stamp { seconds: 1_798_279_500, uptime: 60 });
         assert_eq!(object.to_string(), format!("a1-b2/{file}"));
         for foreign in [&format!("{file}.bak"), &file.replace("-3-", "-03-"), "notes", ""] {
-            assert_eq!(Object::parse(line, foreign, 1), None, "{foreign}");
+            assert_eq!(Object::parse(timeline, foreign, 1), None, "{foreign}");
         }
         for foreign in ["A1-b2", "a1-0b2", "lost+found", "a1"] {
-            assert_eq!(LineId::parse(foreign), None, "{foreign}");
+            assert_eq!(TimelineId::parse(foreign), None, "{foreign}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Notes: empty objects whose names state a fact about a line.
+//! Notes: empty objects whose names state a fact about a timeline.
 //!
 //! A note is never overwritten, so notes work in an append-only bucket. Versions that do not know one ignore it.
 
@@ -10,18 +10,18 @@ use kvorum_types::ClusterId;
 
 use crate::error::Error;
 use crate::location::Location;
-use crate::name::{Dated, LineId, Object, Point, Stamp, numbers};
+use crate::name::{Dated, Object, Point, Stamp, TimelineId, numbers};
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Note {
-    /// The state from which this line was restored.
+    /// The state from which this timeline was restored.
     Origin(RestoredFrom),
-    /// That line was restored from this one, and has run beside it.
-    Copy(LineId),
-    /// A restore has replaced this line.
+    /// That timeline was restored from this one, and has run beside it.
+    Copy(TimelineId),
+    /// A restore has replaced this timeline.
     Heir(Succession),
-    /// This line has replaced that one, which was pruned.
-    Pruned(LineId),
+    /// This timeline has replaced that one, which was pruned.
+    Pruned(TimelineId),
     /// The cluster had the leader with this id in this term.
     Leader { term: u64, id: u64 },
     /// A member has uploaded here whose first initial member and token have this fingerprint.
@@ -36,11 +36,11 @@ pub(crate) enum Note {
     Damaged(Object),
 }
 
-/// The record that a cluster replaces a line. It is void once that line has gone on.
+/// The record that a cluster replaces a timeline. It is void once that timeline has gone on.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) struct Succession {
     pub(crate) heir: ClusterId,
-    /// The highest index and uptime in the line when it was replaced.
+    /// The highest index and uptime in the timeline when it was replaced.
     pub(crate) index: u64,
     pub(crate) uptime: u64,
     /// The revision with which the heir begins.
@@ -53,15 +53,15 @@ impl Note {
     }
 
     /// None for a name that this crate would not write.
-    pub(crate) fn parse(line: LineId, file: &str) -> Option<Note> {
+    pub(crate) fn parse(timeline: TimelineId, file: &str) -> Option<Note> {
         let hexadecimal = |text| u64::from_str_radix(text, 16).ok();
         let note = match file.split_once('-')? {
             ("from", rest) => {
                 let (parent, index) = rest.rsplit_once('-')?;
-                Note::Origin(LineId::parse(parent)?.at(index.parse().ok()?))
+                Note::Origin(TimelineId::parse(parent)?.at(index.parse().ok()?))
             }
-            ("copy", rest) => Note::Copy(LineId::parse(rest)?),
-            ("pruned", rest) => Note::Pruned(LineId::parse(rest)?),
+            ("copy", rest) => Note::Copy(TimelineId::parse(rest)?),
+            ("pruned", rest) => Note::Pruned(TimelineId::parse(rest)?),
             ("leader", rest) => {
                 let (term, id) = rest.split_once('-')?;
                 Note::Leader { term: term.parse().ok()?, id: hexadecimal(id)? }
@@ -89,20 +89,20 @@ impl Note {
             }
             ("members", rest) => Note::Members(hexadecimal(rest)?),
             ("scrubbed", rest) => Note::Scrubbed(rest.parse().ok()?),
-            ("damaged", rest) => Note::Damaged(Object::parse(line, rest, 0)?),
+            ("damaged", rest) => Note::Damaged(Object::parse(timeline, rest, 0)?),
             _ => return None,
         };
         (note.to_string() == file).then_some(note)
     }
 
     /// Its name in the location.
-    pub(crate) fn name(&self, line: LineId) -> String {
-        format!("{line}/{self}")
+    pub(crate) fn name(&self, timeline: TimelineId) -> String {
+        format!("{timeline}/{self}")
     }
 
     /// Writes it, unless it exists.
-    pub(crate) fn write(&self, location: &Location, line: LineId) -> Result<(), Error> {
-        let name = self.name(line);
+    pub(crate) fn write(&self, location: &Location, timeline: TimelineId) -> Result<(), Error> {
+        let name = self.name(timeline);
         match location.store().put(&name, Bytes::new()) {
             // An append-only bucket refuses to overwrite.
             Err(Error::Refused(_)) if location.store().size(&name)?.is_some() => Ok(()),
@@ -114,7 +114,7 @@ impl Note {
 impl fmt::Display for Note {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Note::Origin(from) => write!(f, "from-{}-{}", LineId::of(*from), from.index),
+            Note::Origin(from) => write!(f, "from-{}-{}", TimelineId::of(*from), from.index),
             Note::Copy(copy) => write!(f, "copy-{copy}"),
             Note::Pruned(pruned) => write!(f, "pruned-{pruned}"),
             Note::Leader { term, id } => write!(f, "leader-{term}-{id:x}"),
@@ -141,7 +141,7 @@ mod tests {
 
     #[test]
     fn the_names_of_version_1_are_read_and_others_are_passed_over() {
-        let parse = |file: &str| Note::parse(LineId::default(), file);
+        let parse = |file: &str| Note::parse(TimelineId::default(), file);
         for file in [
             "from-c-d-17",
             "copy-c-d",

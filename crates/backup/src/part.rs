@@ -50,10 +50,10 @@ pub(crate) fn write(
     recipients: &Recipients,
     body: impl FnOnce(&mut dyn Write) -> io::Result<()>,
 ) -> io::Result<()> {
-    let Object { line, from, to, stamp, .. } = *object;
+    let Object { timeline, from, to, stamp, .. } = *object;
     let header = Header {
-        cluster: line.cluster.0,
-        history: line.history,
+        cluster: timeline.cluster.0,
+        history: timeline.history,
         from_index: from.index,
         index: to.index,
         revision: to.revision,
@@ -146,11 +146,11 @@ impl<R: Read> Parts<R> {
             return Err(self.damaged("it has an unknown format, or that of a newer version"));
         }
         let header = read_frame(&mut self.input).map_err(|error| self.explain(error))?;
-        let Object { line, from, to, .. } = self.object;
+        let Object { timeline, from, to, .. } = self.object;
         let header = Header::decode(header).ok().filter(|it| {
             let is_next =
                 self.index.map_or(it.from_index == from.index, |index| it.from_index <= index);
-            (it.cluster, it.history) == (line.cluster.0, line.history)
+            (it.cluster, it.history) == (timeline.cluster.0, timeline.history)
                 && is_next
                 && it.index <= to.index
         });

@@ -1,6 +1,6 @@
 //! Chooses the objects that hold a state, by their names.
 //!
-//! A time is **covered** if the line shows the cluster before it and after it, and has all changes in between. Names only
+//! A time is **covered** if the timeline shows the cluster before it and after it, and has all changes in between. Names only
 //! narrow the search: the time marks in the objects then give the revision, by the rule of `get --at`.
 //!
 //! ```text
@@ -9,16 +9,16 @@
 //!  |------------ covered -----------|    12:00 is refused: the cluster may have changed since 11:30
 //! ```
 //!
-//! If a clock went back, the line passes a time more than once. Then all objects from the first pass to the last are read.
+//! If a clock went back, the timeline passes a time more than once. Then all objects from the first pass to the last are read.
 
 use kvorum_catalog::SETBACK_SECONDS_MAX;
 
 use crate::error::Error;
-use crate::line::{Line, Span};
 use crate::name::{Dated, Kind, Object};
 use crate::retention::DAY_SECONDS;
+use crate::timeline::{Span, Timeline};
 
-/// A state that is dated so long before the first one of its line has a wrong time.
+/// A state that is dated so long before the first one of its timeline has a wrong time.
 const BEHIND_SECONDS_MIN: u64 = 7 * DAY_SECONDS;
 
 /// The state to restore.
@@ -35,7 +35,7 @@ pub enum Target {
     Index(u64),
 }
 
-/// The part of a line that a restore reads.
+/// The part of a timeline that a restore reads.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) struct Plan {
     /// The full backups from which a chain leads to the state, the best first. Never empty.
@@ -77,8 +77,8 @@ fn drop_impossible_times(history: &mut Vec<Dated>, target: u64, now: u64) {
     history.retain(|it| it.stamp.seconds >= floor);
 }
 
-impl Line {
-    /// None if the line begins after the target. `now` is in seconds since the Unix epoch.
+impl Timeline {
+    /// None if the timeline begins after the target. `now` is in seconds since the Unix epoch.
     pub(crate) fn plan(&self, target: Target, now: u64) -> Result<Option<Plan>, Error> {
         let mut history = self.history();
         if let Target::Time(seconds) = target {
@@ -185,7 +185,7 @@ impl Line {
         }))
     }
 
-    /// The error for a target that the line does not hold, with the nearest states that it does. `known` is the last state
+    /// The error for a target that the timeline does not hold, with the nearest states that it does. `known` is the last state
     /// before the target that the cluster is known to have had.
     fn refusal(&self, target: Target, known: Dated) -> Error {
         let spans = self.spans();
@@ -197,7 +197,7 @@ impl Line {
         let next_index = next.map_or(u64::MAX, |full| full.to.index);
         let is_in_gap = |it: &Dated| (end.point.index + 1..next_index).contains(&it.point.index);
         if self.history().iter().any(is_in_gap) {
-            return Error::Missing { line: self.id, end };
+            return Error::Missing { timeline: self.id, end };
         }
         let next = next.map_or("there is none after it".to_owned(), |full| {
             format!("the next one is {}", full.end())
@@ -211,22 +211,28 @@ impl Line {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::line::tests::{line, seen};
     use crate::name::tests::{changes, full};
-    use crate::name::{LineId, Stamp};
+    use crate::name::{Stamp, TimelineId};
+    use crate::timeline::tests::{seen, timeline};
 
     const NOW: u64 = 10_000;
 
     /// The index of the best full backup, and the one that has to be reached.
-    fn plan(line: &Line, target: Target) -> Result<Option<[u64; 2]>, String> {
-        let plan = line.plan(target, NOW).map_err(|error| error.to_string())?;
+    fn plan(timeline: &Timeline, target: Target) -> Result<Option<[u64; 2]>, String> {
+        let plan = timeline.plan(target, NOW).map_err(|error| error.to_string())?;
         Ok(plan.map(|plan| [plan.fulls[0].to.index, plan.needed_index]))
     }
 
     #[test]
     fn a_target_needs_the_last_full_backup_before_it_and_no_gap() {
-        let line =
-            line(&[full(5), full(10), changes(10, 20), full(20), changes(20, 30), changes(30, 40)]);
+        let timeline = timeline(&[
+            full(5),
+            full(10),
+            changes(10, 20),
+            full(20),
+            changes(20, 30),
+            changes(30, 40),
+        ]);
         for (target, expected) in [
             (Target::Newest, [20, 40]),
             (Target::Revision(19), [10, 20]),
@@ -237,20 +243,23 @@ mod tests {
             (Target::Time(40), [20, 40]),
             (Target::Time(5), [5, 5]),
         ] {
-            assert_eq!(plan(&line, target), Ok(Some(expected)), "{target:?}");
+            assert_eq!(plan(&timeline, target), Ok(Some(expected)), "{target:?}");
         }
-        assert_eq!(plan(&line, Target::Time(4)), Ok(None));
+        assert_eq!(plan(&timeline, Target::Time(4)), Ok(None));
         let nearest = "is revision 5, of 1970-01-01T00:00:05Z; the next one is revision 10";
-        assert!(plan(&line, Target::Time(7)).unwrap_err().contains(nearest));
-        assert!(plan(&line, Target::Revision(41)).unwrap_err().contains("is revision 40"));
-        assert_eq!(line.plan(Target::Newest, NOW).unwrap().unwrap().fulls, [full(20), full(10)]);
+        assert!(plan(&timeline, Target::Time(7)).unwrap_err().contains(nearest));
+        assert!(plan(&timeline, Target::Revision(41)).unwrap_err().contains("is revision 40"));
+        assert_eq!(
+            timeline.plan(Target::Newest, NOW).unwrap().unwrap().fulls,
+            [full(20), full(10)]
+        );
     }
 
     #[test]
     fn a_time_after_the_last_upload_needs_evidence_that_the_cluster_was_idle() {
         let objects = vec![full(10), changes(10, 20)];
-        assert!(plan(&line(&objects), Target::Time(21)).unwrap_err().contains("none after it"));
-        let with = |note| Line::new(LineId::default(), objects.clone(), vec![note]);
+        assert!(plan(&timeline(&objects), Target::Time(21)).unwrap_err().contains("none after it"));
+        let with = |note| Timeline::new(TimelineId::default(), objects.clone(), vec![note]);
         assert_eq!(plan(&with(seen(20, 90)), Target::Time(89)), Ok(Some([10, 20])));
         assert!(plan(&with(seen(20, 90)), Target::Time(91)).is_err());
         assert!(plan(&with(seen(20, 2 * NOW)), Target::Time(89)).is_err(), "a wrong clock");
@@ -263,9 +272,9 @@ mod tests {
         let jumping = |seconds| {
             [full(10), at(seconds, changes(10, 20)), changes(20, 30), full(30), changes(30, 40)]
         };
-        assert_eq!(plan(&line(&jumping(500)), Target::Time(35)), Ok(Some([10, 40])));
-        assert_eq!(plan(&line(&jumping(2 * NOW)), Target::Time(35)), Ok(Some([30, 40])));
-        let with_gap = line(&jumping(500)).changed(&[], &[changes(20, 30)]);
+        assert_eq!(plan(&timeline(&jumping(500)), Target::Time(35)), Ok(Some([10, 40])));
+        assert_eq!(plan(&timeline(&jumping(2 * NOW)), Target::Time(35)), Ok(Some([30, 40])));
+        let with_gap = timeline(&jumping(500)).changed(&[], &[changes(20, 30)]);
         assert!(plan(&with_gap, Target::Time(35)).unwrap_err().contains("a clock went back"));
     }
 
@@ -273,19 +282,20 @@ mod tests {
     fn a_clock_that_was_far_behind_hides_no_earlier_time() {
         let at = |days| days * DAY_SECONDS;
         let objects = vec![full(at(30)), full(at(40)), changes(at(40), at(42))];
-        let line = Line::new(LineId::default(), objects, vec![seen(at(42) + 1, 5)]);
-        let plan = line.plan(Target::Time(at(41)), at(50)).unwrap().unwrap();
+        let timeline = Timeline::new(TimelineId::default(), objects, vec![seen(at(42) + 1, 5)]);
+        let plan = timeline.plan(Target::Time(at(41)), at(50)).unwrap().unwrap();
         assert_eq!(plan.fulls, [full(at(40))]);
     }
 
     #[test]
     fn a_missing_object_is_named_in_place_of_an_older_state() {
-        let error = |line: &Line| plan(line, Target::Newest).unwrap_err();
+        let error = |timeline: &Timeline| plan(timeline, Target::Newest).unwrap_err();
         let objects = [full(10), changes(10, 20), changes(30, 40)];
         let missing = "0-0/changes-000000000020-..., with the changes after revision 20";
-        assert!(error(&line(&objects)).contains(missing));
-        assert!(error(&line(&objects[1..])).contains("0-0/full-..."));
-        let newest_lost = Line::new(LineId::default(), objects[..2].to_vec(), vec![seen(30, 35)]);
+        assert!(error(&timeline(&objects)).contains(missing));
+        assert!(error(&timeline(&objects[1..])).contains("0-0/full-..."));
+        let newest_lost =
+            Timeline::new(TimelineId::default(), objects[..2].to_vec(), vec![seen(30, 35)]);
         assert!(error(&newest_lost).contains(missing));
     }
 }

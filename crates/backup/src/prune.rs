@@ -1,14 +1,14 @@
 //! Removes the folders of earlier clusters, when a person asks for that.
 
 use crate::error::Error;
-use crate::line::Line;
-use crate::lineage::{Choice, Lines};
+use crate::lineage::{Choice, Timelines};
 use crate::location::Location;
-use crate::name::LineId;
+use crate::name::TimelineId;
 use crate::note::Note;
 use crate::part::verify;
 use crate::plan::Target;
 use crate::retention::DAY_SECONDS;
+use crate::timeline::Timeline;
 
 /// A cluster that the kept one has replaced counts as running until that has uploaded for this long without it.
 const REPLACED_SILENT_SECONDS_MIN: u64 = 10 * 60;
@@ -20,44 +20,51 @@ const SILENT_SECONDS_MIN: u64 = DAY_SECONDS;
 #[derive(Debug)]
 pub struct Pruning {
     /// The chosen cluster.
-    pub kept: Line,
+    pub kept: Timeline,
     /// Its relatives that have ended, each before its heir.
-    pub removed: Vec<Line>,
+    pub removed: Vec<Timeline>,
     /// Its relatives that may still run, and other clusters with its id.
-    pub spared: Vec<Line>,
+    pub spared: Vec<Timeline>,
     /// All that it has replaced. `--backup-cluster` may still name them.
-    replaced: Vec<LineId>,
+    replaced: Vec<TimelineId>,
 }
 
 impl Pruning {
     /// Decides, and changes nothing. `now` is in seconds since the Unix epoch.
-    pub fn of(lines: &Lines, choice: &Choice, now: u64) -> Result<Pruning, Error> {
-        let kept = lines.choose(choice)?;
+    pub fn of(timelines: &Timelines, choice: &Choice, now: u64) -> Result<Pruning, Error> {
+        let kept = timelines.choose(choice)?;
         let is_related =
-            |one: &Line, other: &Line| one.descends_from(other) || other.descends_from(one);
-        let relatives = lines.closure(vec![kept], is_related);
-        let end = |line: &Line| line.end().unwrap_or_default().stamp.seconds;
-        let mut predecessors = with_replaced(lines, kept);
-        predecessors.retain(|line| line.id != kept.id);
-        let is_silent = |line: &&Line| {
-            let is_replaced = predecessors.iter().any(|it| it.id == line.id);
+            |one: &Timeline, other: &Timeline| one.descends_from(other) || other.descends_from(one);
+        let relatives = timelines.closure(vec![kept], is_related);
+        let end = |timeline: &Timeline| timeline.end().unwrap_or_default().stamp.seconds;
+        let mut predecessors = with_replaced(timelines, kept);
+        predecessors.retain(|timeline| timeline.id != kept.id);
+        let is_silent = |timeline: &&Timeline| {
+            let is_replaced = predecessors.iter().any(|it| it.id == timeline.id);
             let least = if is_replaced { REPLACED_SILENT_SECONDS_MIN } else { SILENT_SECONDS_MIN };
-            end(line).saturating_add(least) <= end(kept).min(now)
+            end(timeline).saturating_add(least) <= end(kept).min(now)
         };
-        // A line stays as long as one that it has replaced, so that this has its heir.
-        let has_ended = |line: &&Line| with_replaced(lines, line).iter().all(is_silent);
-        let is_stranger = |line: &&Line| relatives.iter().all(|it| it.id != line.id);
-        let namesakes =
-            lines.all().iter().filter(|it| it.id.cluster == kept.id.cluster).filter(is_stranger);
-        let others = relatives.iter().copied().filter(|line| line.id != kept.id);
-        let (mut removed, spared): (Vec<&Line>, Vec<&Line>) = others.partition(has_ended);
-        // After an interruption, each line that is left still has its heir.
-        removed.sort_by_cached_key(|line| with_replaced(lines, line).len());
+        // A timeline stays as long as one that it has replaced, so that this has its heir.
+        let has_ended =
+            |timeline: &&Timeline| with_replaced(timelines, timeline).iter().all(is_silent);
+        let is_stranger = |timeline: &&Timeline| relatives.iter().all(|it| it.id != timeline.id);
+        let namesakes = timelines
+            .all()
+            .iter()
+            .filter(|it| it.id.cluster == kept.id.cluster)
+            .filter(is_stranger);
+        let others = relatives.iter().copied().filter(|timeline| timeline.id != kept.id);
+        let (mut removed, spared): (Vec<&Timeline>, Vec<&Timeline>) = others.partition(has_ended);
+        // After an interruption, each timeline that is left still has its heir.
+        removed.sort_by_cached_key(|timeline| with_replaced(timelines, timeline).len());
         Ok(Pruning {
             kept: kept.clone(),
             removed: removed.into_iter().cloned().collect(),
             spared: spared.into_iter().chain(namesakes).cloned().collect(),
-            replaced: predecessors.iter().flat_map(|line| line.pruned().chain([line.id])).collect(),
+            replaced: predecessors
+                .iter()
+                .flat_map(|timeline| timeline.pruned().chain([timeline.id]))
+                .collect(),
         })
     }
 
@@ -71,24 +78,24 @@ impl Pruning {
                 .iter()
                 .try_for_each(|id| Note::Pruned(*id).write(location, self.kept.id))?;
         }
-        self.removed.iter().try_for_each(|line| remove(location, line))
+        self.removed.iter().try_for_each(|timeline| remove(location, timeline))
     }
 }
 
-/// A line, and all that it has replaced, directly or not.
-fn with_replaced<'a>(lines: &'a Lines, line: &'a Line) -> Vec<&'a Line> {
-    lines.closure(vec![line], |heir, other| lines.is_heir(heir, other))
+/// A timeline, and all that it has replaced, directly or not.
+fn with_replaced<'a>(timelines: &'a Timelines, timeline: &'a Timeline) -> Vec<&'a Timeline> {
+    timelines.closure(vec![timeline], |heir, other| timelines.is_heir(heir, other))
 }
 
-/// Notes that show the line's place go last, so that an interruption does not leave a cluster without an heir.
-fn remove(location: &Location, line: &Line) -> Result<(), Error> {
-    let objects = line.objects().iter().chain(line.damaged()).map(ToString::to_string);
-    let mut notes = line.notes().to_vec();
+/// Notes that show the timeline's place go last, so that an interruption does not leave a cluster without an heir.
+fn remove(location: &Location, timeline: &Timeline) -> Result<(), Error> {
+    let objects = timeline.objects().iter().chain(timeline.damaged()).map(ToString::to_string);
+    let mut notes = timeline.notes().to_vec();
     notes.sort_by_key(|note| matches!(note, Note::Origin(_) | Note::Heir(_) | Note::Copy(_)));
-    for name in objects.chain(notes.iter().map(|note| note.name(line.id))) {
+    for name in objects.chain(notes.iter().map(|note| note.name(timeline.id))) {
         location.store().delete(&name)?;
     }
-    location.store().remove_folder(&line.id.to_string())
+    location.store().remove_folder(&timeline.id.to_string())
 }
 
 #[cfg(test)]
@@ -100,7 +107,7 @@ mod tests {
 
     #[test]
     fn only_relatives_that_have_ended_go() {
-        let lines = Lines::of(vec![
+        let timelines = Timelines::of(vec![
             cluster(2, [5, 40], &[from(1, 20), heir(3, 40)]),
             cluster(1, [10, 20], &[heir(2, 20)]),
             cluster(3, [50, 100_000], &[from(2, 40)]),
@@ -108,27 +115,29 @@ mod tests {
             cluster(5, [60, 90_000], &[from(1, 10)]),
             cluster(6, [1, 2], &[]),
         ]);
-        let ids = |lines: &[Line]| lines.iter().map(|it| it.id.cluster.0).collect::<Vec<_>>();
+        let ids =
+            |timelines: &[Timeline]| timelines.iter().map(|it| it.id.cluster.0).collect::<Vec<_>>();
         let of =
-            |name: &str| Pruning::of(&lines, &Choice::Named(name.to_owned()), 100_000).unwrap();
+            |name: &str| Pruning::of(&timelines, &Choice::Named(name.to_owned()), 100_000).unwrap();
         assert_eq!(ids(&of("3").removed), [1, 4, 2]);
         assert_eq!(ids(&of("3").spared), [5]);
         assert_eq!(ids(&of("1").removed), [0; 0]);
         assert_eq!(of("3").replaced, [id(2), id(1)]);
-        assert!(Pruning::of(&lines, &Choice::Only, 100_000).is_err());
-        let with_clock_ahead = Pruning::of(&lines, &Choice::Named("3".to_owned()), 100).unwrap();
+        assert!(Pruning::of(&timelines, &Choice::Only, 100_000).is_err());
+        let with_clock_ahead =
+            Pruning::of(&timelines, &Choice::Named("3".to_owned()), 100).unwrap();
         assert!(with_clock_ahead.removed.is_empty());
     }
 
     #[test]
     fn a_cluster_that_was_just_replaced_and_a_stranger_with_the_same_id_stay() {
-        let other = LineId { history: 99, ..id(2) };
-        let lines = Lines::of(vec![
+        let other = TimelineId { history: 99, ..id(2) };
+        let timelines = Timelines::of(vec![
             cluster(1, [10, 990], &[heir(2, 990)]),
             cluster(2, [995, 1000], &[from(1, 990)]),
-            Line::new(other, vec![Object { line: other, ..full(1) }], Vec::new()),
+            Timeline::new(other, vec![Object { timeline: other, ..full(1) }], Vec::new()),
         ]);
-        let pruning = Pruning::of(&lines, &Choice::Named(id(2).to_string()), 100_000).unwrap();
+        let pruning = Pruning::of(&timelines, &Choice::Named(id(2).to_string()), 100_000).unwrap();
         assert!(pruning.removed.is_empty());
         assert_eq!(pruning.spared.iter().map(|it| it.id).collect::<Vec<_>>(), [id(1), other]);
     }

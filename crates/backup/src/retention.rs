@@ -12,8 +12,8 @@
 
 use std::time::Duration;
 
-use crate::line::Line;
 use crate::name::{Kind, Object, Stamp};
+use crate::timeline::Timeline;
 
 pub(crate) const DAY_SECONDS: u64 = 24 * 60 * 60;
 
@@ -36,21 +36,21 @@ pub(crate) struct Expiry {
 }
 
 impl Retention {
-    pub(crate) fn expired(&self, line: &Line, now: Stamp) -> Expiry {
-        let fulls: Vec<&Object> = line.fulls().collect();
+    pub(crate) fn expired(&self, timeline: &Timeline, now: Stamp) -> Expiry {
+        let fulls: Vec<&Object> = timeline.fulls().collect();
         let ages = ages(&fulls, now);
         let Some(at) = ages.iter().rposition(|age| *age >= self.window.as_secs()) else {
             return Expiry::default();
         };
         let base = fulls[at];
-        let kept = self.kept_for_days(line, &fulls[..=at], &ages);
+        let kept = self.kept_for_days(timeline, &fulls[..=at], &ages);
         let is_before_base = |it: &&Object| match it.kind {
             Kind::Full => it.end().order() < base.end().order(),
             Kind::Changes | Kind::Merged => it.to.index <= base.to.index,
         };
         // One that could not be read may be repaired, and then hold the state of its day.
         let is_old = |it: &&Object| now.since(it.stamp) / DAY_SECONDS >= self.days;
-        let all = line.objects().iter().chain(line.damaged().iter().filter(is_old));
+        let all = timeline.objects().iter().chain(timeline.damaged().iter().filter(is_old));
         let mut objects: Vec<Object> =
             all.filter(is_before_base).filter(|it| !kept.contains(it)).copied().collect();
         objects.sort_by_key(|it| it.end().order());
@@ -66,7 +66,7 @@ impl Retention {
     }
 
     /// The objects that hold a state of each day up to the last of these full backups, in order.
-    fn kept_for_days(&self, line: &Line, fulls: &[&Object], ages: &[u64]) -> Vec<Object> {
+    fn kept_for_days(&self, timeline: &Timeline, fulls: &[&Object], ages: &[u64]) -> Vec<Object> {
         let is_recent = |at: usize| ages[at] / DAY_SECONDS < self.days;
         let mut kept = Vec::new();
         let mut day_begin: Option<Stamp> = None;
@@ -76,7 +76,7 @@ impl Retention {
                 kept.extend(is_recent(at).then_some(**full));
             }
             if is_recent(at + 1) && has_day_between(full.stamp, next.stamp) {
-                kept.extend(chain_into_day(line, full, next));
+                kept.extend(chain_into_day(timeline, full, next));
             }
         }
         kept
@@ -107,12 +107,12 @@ fn has_day_between(earlier: Stamp, later: Stamp) -> bool {
 }
 
 /// A full backup, and its changes until the day before the next one has begun.
-fn chain_into_day(line: &Line, full: &Object, next: &Object) -> Vec<Object> {
+fn chain_into_day(timeline: &Timeline, full: &Object, next: &Object) -> Vec<Object> {
     let has_begun = |stamp: Stamp| day(stamp) + 1 >= day(next.stamp);
     let mut chain = Vec::new();
-    for object in line.span_from(full).objects().take_while(|it| it.to.index <= next.to.index) {
+    for object in timeline.span_from(full).objects().take_while(|it| it.to.index <= next.to.index) {
         chain.push(*object);
-        let mut idle = line.seen().filter(|seen| seen.point == object.to);
+        let mut idle = timeline.seen().filter(|seen| seen.point == object.to);
         if has_begun(object.stamp) || idle.any(|seen| has_begun(seen.stamp)) {
             break;
         }
@@ -123,39 +123,39 @@ fn chain_into_day(line: &Line, full: &Object, next: &Object) -> Vec<Object> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::line::tests::{line, seen};
-    use crate::name::LineId;
+    use crate::name::TimelineId;
     use crate::name::tests::{changes, full};
     use crate::note::Note;
     use crate::plan::Target;
+    use crate::timeline::tests::{seen, timeline};
 
     const HOUR: u64 = 3600;
     const DAY: u64 = DAY_SECONDS;
     const DEFAULT: Retention = Retention { window: Duration::from_secs(DAY), days: 7 };
 
-    fn kept(line: &Line, seconds: u64, uptime: u64) -> Line {
-        line.changed(&[], &DEFAULT.expired(line, Stamp { seconds, uptime }).objects)
+    fn kept(timeline: &Timeline, seconds: u64, uptime: u64) -> Timeline {
+        timeline.changed(&[], &DEFAULT.expired(timeline, Stamp { seconds, uptime }).objects)
     }
 
     #[test]
     fn the_last_day_and_one_backup_of_each_day_stay() {
-        let mut line = line(&[full(0)]);
+        let mut timeline = timeline(&[full(0)]);
         for now in (1..=20 * 24).map(|hour| hour * HOUR) {
-            line = line.changed(&[changes(now - HOUR, now)], &[]);
-            line = line.changed((now % (7 * HOUR) == 0).then(|| full(now)).as_slice(), &[]);
-            line = kept(&line, now, now);
-            let plan = line.plan(Target::Time(now.saturating_sub(DAY)), now).unwrap().unwrap();
-            assert_eq!(line.span_from(&plan.fulls[0]).end.point.index, now);
+            timeline = timeline.changed(&[changes(now - HOUR, now)], &[]);
+            timeline = timeline.changed((now % (7 * HOUR) == 0).then(|| full(now)).as_slice(), &[]);
+            timeline = kept(&timeline, now, now);
+            let plan = timeline.plan(Target::Time(now.saturating_sub(DAY)), now).unwrap().unwrap();
+            assert_eq!(timeline.span_from(&plan.fulls[0]).end.point.index, now);
         }
-        let days: Vec<u64> = line.spans().iter().map(|it| day(it.first.stamp)).collect();
+        let days: Vec<u64> = timeline.spans().iter().map(|it| day(it.first.stamp)).collect();
         assert_eq!(days, [13, 14, 15, 16, 17, 18, 18]);
     }
 
     #[test]
     fn a_quiet_cluster_keeps_the_state_before_a_delete_for_all_days() {
         let objects = vec![full(0), changes(0, 30 * DAY), full(30 * DAY)];
-        let line = Line::new(LineId::default(), objects, vec![seen(0, 30 * DAY - 60)]);
-        let later = kept(&line, 36 * DAY, 36 * DAY);
+        let timeline = Timeline::new(TimelineId::default(), objects, vec![seen(0, 30 * DAY - 60)]);
+        let later = kept(&timeline, 36 * DAY, 36 * DAY);
         assert_eq!(later.objects(), [full(0), full(30 * DAY)]);
         assert!(later.plan(Target::Time(29 * DAY), 36 * DAY).unwrap().is_some());
         assert_eq!(kept(&later, 37 * DAY, 37 * DAY).objects(), [full(30 * DAY)]);
@@ -166,8 +166,8 @@ mod tests {
         let ends = [0, DAY + HOUR, 2 * DAY + HOUR, 2 * DAY + 2 * HOUR, 3 * DAY];
         let chain: Vec<Object> =
             ends.array_windows().map(|[from, to]| changes(*from, *to)).collect();
-        let line = line(&[&[full(0), full(3 * DAY)], &chain[..]].concat());
-        let expiry = DEFAULT.expired(&line, Stamp { seconds: 5 * DAY, uptime: 5 * DAY });
+        let timeline = timeline(&[&[full(0), full(3 * DAY)], &chain[..]].concat());
+        let expiry = DEFAULT.expired(&timeline, Stamp { seconds: 5 * DAY, uptime: 5 * DAY });
         assert_eq!(expiry.objects, chain[2..]);
         assert_eq!(expiry.replacements, [full(0), full(3 * DAY)]);
     }
@@ -175,8 +175,8 @@ mod tests {
     #[test]
     fn a_damaged_object_stays_for_all_days() {
         let objects = vec![full(0), full(DAY)];
-        let line = Line::new(LineId::default(), objects, vec![Note::damaged(&full(0))]);
-        let damaged = |days| kept(&line, days * DAY, days * DAY).damaged().len();
+        let timeline = Timeline::new(TimelineId::default(), objects, vec![Note::damaged(&full(0))]);
+        let damaged = |days| kept(&timeline, days * DAY, days * DAY).damaged().len();
         assert_eq!([damaged(6), damaged(7)], [1, 0]);
     }
 
@@ -184,10 +184,10 @@ mod tests {
     fn a_jump_of_one_clock_deletes_nothing_and_the_last_state_stays_forever() {
         let year = 365 * DAY;
         let objects = [full(1), changes(1, 2), full(2), changes(2, 3)];
-        assert_eq!(kept(&line(&objects), year, 3).objects(), objects);
-        assert_eq!(kept(&line(&objects), 3, year).objects(), objects);
-        assert_eq!(kept(&line(&objects), year, year).objects(), &objects[2..]);
+        assert_eq!(kept(&timeline(&objects), year, 3).objects(), objects);
+        assert_eq!(kept(&timeline(&objects), 3, year).objects(), objects);
+        assert_eq!(kept(&timeline(&objects), year, year).objects(), &objects[2..]);
         let ahead = Object { stamp: Stamp { seconds: 9 * year, uptime: 0 }, ..full(0) };
-        assert_eq!(kept(&line(&[ahead, full(2)]), year, year).objects(), [full(2)]);
+        assert_eq!(kept(&timeline(&[ahead, full(2)]), year, year).objects(), [full(2)]);
     }
 }

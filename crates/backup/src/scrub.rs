@@ -3,9 +3,9 @@
 //! Each object has its own second in a period, which follows from its name. So the reads are spread evenly, and a new
 //! uploader needs to know only the uptime up to which they are done.
 
-use crate::line::Line;
 use crate::name::Object;
 use crate::retention::DAY_SECONDS;
+use crate::timeline::Timeline;
 
 /// The uptime in which every object is read once.
 const PERIOD_SECONDS: u64 = 6 * DAY_SECONDS;
@@ -21,9 +21,9 @@ pub(crate) struct Round {
 }
 
 /// The objects whose turn has come after one uptime, and up to another.
-pub(crate) fn round(line: &Line, done: u64, uptime: u64) -> Round {
+pub(crate) fn round(timeline: &Timeline, done: u64, uptime: u64) -> Round {
     let done = done.max(uptime.saturating_sub(PERIOD_SECONDS));
-    let turns = line.objects().iter().map(|object| (next_turn(object, done), object));
+    let turns = timeline.objects().iter().map(|object| (next_turn(object, done), object));
     let mut due: Vec<(u64, &Object)> = turns.filter(|(turn, _)| *turn <= uptime).collect();
     due.sort_by_key(|(turn, _)| *turn);
     let mut objects = Vec::new();
@@ -49,8 +49,8 @@ fn next_turn(object: &Object, after: u64) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::line::tests::line;
     use crate::name::tests::changes;
+    use crate::timeline::tests::timeline;
 
     #[test]
     fn each_object_is_read_once_in_a_period_and_few_at_a_time() {
@@ -60,12 +60,13 @@ mod tests {
             let mut read = Vec::new();
             let mut done = 77;
             while done < 77 + PERIOD_SECONDS {
-                let round = round(&line(&objects), done, (done + step).min(77 + PERIOD_SECONDS));
+                let round =
+                    round(&timeline(&objects), done, (done + step).min(77 + PERIOD_SECONDS));
                 assert!(round.objects.len() <= 12, "{}", round.objects.len());
                 read.extend(round.objects);
                 done = round.uptime;
             }
-            assert_eq!(line(&read).objects(), objects);
+            assert_eq!(timeline(&read).objects(), objects);
         }
     }
 }

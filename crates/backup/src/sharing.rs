@@ -6,7 +6,7 @@
 
 use crate::error::Error;
 use crate::location::Location;
-use crate::name::{LineId, Object};
+use crate::name::{Object, TimelineId};
 use crate::note::Note;
 use crate::upload::Saved;
 
@@ -33,16 +33,16 @@ pub struct Sharing {
 impl Landmark {
     /// The names for a saved state.
     pub fn of(saved: &Saved) -> Landmark {
-        let seen_name = Note::Seen(saved.state).name(saved.full.line);
+        let seen_name = Note::Seen(saved.state).name(saved.full.timeline);
         Landmark { full_name: saved.full.to_string(), seen_name }
     }
 
     /// None unless the names are those of a full backup and a note in one folder.
-    fn note(&self) -> Option<(LineId, Note)> {
+    fn note(&self) -> Option<(TimelineId, Note)> {
         let (folder, file) = self.full_name.split_once('/')?;
-        let line = Object::parse(LineId::parse(folder)?, file, 0)?.line;
-        let note = Note::parse(line, self.seen_name.strip_prefix(folder)?.strip_prefix('/')?)?;
-        matches!(note, Note::Seen(_)).then_some((line, note))
+        let timeline = Object::parse(TimelineId::parse(folder)?, file, 0)?.timeline;
+        let note = Note::parse(timeline, self.seen_name.strip_prefix(folder)?.strip_prefix('/')?)?;
+        matches!(note, Note::Seen(_)).then_some((timeline, note))
     }
 }
 
@@ -54,14 +54,14 @@ impl Sharing {
 
     /// Looks for the landmark in this member's location.
     pub fn check(&mut self, location: &Location, landmark: &Landmark) -> Result<(), Error> {
-        let Some((line, note)) = landmark.note() else { return Ok(()) };
+        let Some((timeline, note)) = landmark.note() else { return Ok(()) };
         let found = location.store().size(&landmark.full_name);
         self.miss_count =
             if let Ok(Some(_)) = found { 0 } else { self.miss_count.saturating_add(1) };
         if found?.is_some() || !self.is_unshared() {
             return Ok(());
         }
-        note.write(location, line)?;
+        note.write(location, timeline)?;
         match self.noted.replace(landmark.seen_name.clone()) {
             Some(earlier) if earlier != landmark.seen_name => location.store().delete(&earlier),
             Some(_) | None => Ok(()),

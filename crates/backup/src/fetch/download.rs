@@ -10,11 +10,11 @@ use kvorum_machine::{BackupCheck, BackupFile};
 use super::replay::Replay;
 use crate::error::Error;
 use crate::keys::Identities;
-use crate::line::{Line, Span};
 use crate::location::Location;
 use crate::name::Object;
 use crate::part::Parts;
 use crate::plan::Plan;
+use crate::timeline::{Span, Timeline};
 
 pub(super) struct Download<'a> {
     location: &'a Location,
@@ -54,14 +54,14 @@ impl<'a> Download<'a> {
     }
 
     /// Reads as far as a plan says, by the first path that works. Otherwise it fails with what has blocked the last one.
-    pub(super) fn any_path(&mut self, line: &Line, plan: &Plan) -> Result<Replay, Error> {
+    pub(super) fn any_path(&mut self, timeline: &Timeline, plan: &Plan) -> Result<Replay, Error> {
         for full in &plan.fulls {
-            let span = line.span_from(full);
+            let span = timeline.span_from(full);
             let planned = span.changes.iter().take_while(|it| it.from.index < plan.last_index);
             let planned_bytes: u64 = planned.map(|it| it.bytes).sum();
             self.total_bytes = self.arrived_bytes.get() + full.bytes + planned_bytes;
             match self.full(full) {
-                Ok(replay) => return self.follow(replay, line.clone(), plan),
+                Ok(replay) => return self.follow(replay, timeline.clone(), plan),
                 // Older objects lead to changes that are encrypted as this one is.
                 Err(error @ Error::WrongKey(_)) => return Err(error),
                 Err(error) if self.concerns_only(full, &error) => {
@@ -79,9 +79,14 @@ impl<'a> Download<'a> {
         errors.filter(|error| !matches!(error, Error::Gone(_))).collect()
     }
 
-    fn follow(&mut self, mut replay: Replay, mut line: Line, plan: &Plan) -> Result<Replay, Error> {
+    fn follow(
+        &mut self,
+        mut replay: Replay,
+        mut timeline: Timeline,
+        plan: &Plan,
+    ) -> Result<Replay, Error> {
         let earlier_count = self.failures.len();
-        let mut chain = line.chain_after(replay.end().point, replay.generation()).into_iter();
+        let mut chain = timeline.chain_after(replay.end().point, replay.generation()).into_iter();
         while let Some(object) = chain.next().filter(|_| replay.end().point.index < plan.last_index)
         {
             let Err(error) = self.changes(&mut replay, &object) else { continue };
@@ -89,11 +94,11 @@ impl<'a> Download<'a> {
                 return Err(error);
             }
             if matches!(error, Error::Gone(_)) {
-                line = Line::read(self.location, line.id)?.with_damaged();
+                timeline = Timeline::read(self.location, timeline.id)?.with_damaged();
             }
             self.failures.push((object, error));
             let failed: Vec<Object> = self.failures.iter().map(|(object, _)| *object).collect();
-            chain = line
+            chain = timeline
                 .changed(&[], &failed)
                 .chain_after(replay.end().point, replay.generation())
                 .into_iter();
@@ -107,7 +112,7 @@ impl<'a> Download<'a> {
                 Error::Damaged { name, what: format!("{what}; the last state before it is {end}") }
             }
             Some((_, error)) => error,
-            None => Error::Missing { line: line.id, end },
+            None => Error::Missing { timeline: timeline.id, end },
         })
     }
 

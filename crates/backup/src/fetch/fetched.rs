@@ -12,12 +12,12 @@ use kvorum_types::{ClusterId, LeaseId};
 
 use super::replay::State;
 use crate::error::Error;
-use crate::line::Line;
 use crate::location::Location;
-use crate::name::{LineId, Point};
+use crate::name::{Point, TimelineId};
 use crate::note::Note;
 use crate::part::read_frame;
 use crate::plan::Target;
+use crate::timeline::Timeline;
 
 /// The number of revisions that an heir without backups is taken to have made.
 const LOST_HEIR_REVISIONS: i64 = 100_000_000;
@@ -28,8 +28,8 @@ pub struct Fetched {
     state: State,
     pub(super) seconds: u64,
     pub(super) detours: Vec<Error>,
-    /// The lines that an heir replaces, as they were listed before the state was read.
-    pub(crate) replaced: Vec<Line>,
+    /// The timelines that an heir replaces, as they were listed before the state was read.
+    pub(crate) replaced: Vec<Timeline>,
 }
 
 impl Fetched {
@@ -39,8 +39,8 @@ impl Fetched {
     }
 
     /// The cluster that had this state.
-    pub fn line(&self) -> LineId {
-        self.state.line
+    pub fn timeline(&self) -> TimelineId {
+        self.state.timeline
     }
 
     /// The revision, and the last index of which the state has everything.
@@ -71,21 +71,22 @@ impl Fetched {
         bump: u64,
     ) -> Result<(), Error> {
         let revision = self.revision().saturating_add_unsigned(bump);
-        self.replaced_by(heir).try_for_each(|line| {
-            Note::Heir(line.succession(heir, revision)).write(location, line.id)
+        self.replaced_by(heir).try_for_each(|timeline| {
+            Note::Heir(timeline.succession(heir, revision)).write(location, timeline.id)
         })
     }
 
     /// The highest revision that the clusters which an heir would replace may have used.
     pub fn replaced_revision(&self, heir: ClusterId) -> Option<i64> {
-        let saved = self.replaced_by(heir).filter_map(Line::end).map(|end| end.point.revision);
-        let lost = self.replaced_by(heir).filter_map(|line| line.heirs_first_revision(Some(heir)));
+        let saved = self.replaced_by(heir).filter_map(Timeline::end).map(|end| end.point.revision);
+        let lost =
+            self.replaced_by(heir).filter_map(|timeline| timeline.heirs_first_revision(Some(heir)));
         saved.chain(lost.map(|first| first.saturating_add(LOST_HEIR_REVISIONS))).max()
     }
 
-    fn replaced_by(&self, heir: ClusterId) -> impl Iterator<Item = &Line> {
+    fn replaced_by(&self, heir: ClusterId) -> impl Iterator<Item = &Timeline> {
         // The first members of the heir may be running already.
-        self.replaced.iter().filter(move |line| line.id.cluster != heir)
+        self.replaced.iter().filter(move |timeline| timeline.id.cluster != heir)
     }
 }
 
@@ -116,7 +117,7 @@ impl InitialState for Fetched {
     }
 
     fn restored_from(&self) -> Option<RestoredFrom> {
-        Some(self.state.line.at(self.state.at.index))
+        Some(self.state.timeline.at(self.state.at.index))
     }
 
     fn time_marks(&self) -> Vec<TimeMark> {

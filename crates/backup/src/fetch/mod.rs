@@ -15,10 +15,10 @@ use self::download::Download;
 use self::replay::Replay;
 use crate::error::Error;
 use crate::keys::Identities;
-use crate::line::{Line, Span};
-use crate::lineage::{Choice, Lines};
+use crate::lineage::{Choice, Timelines};
 use crate::location::Location;
 use crate::plan::{Plan, Target, is_past};
+use crate::timeline::{Span, Timeline};
 
 pub use self::fetched::Fetched;
 
@@ -46,10 +46,11 @@ pub fn fetch(
     progress: &dyn Fn(u64, u64),
 ) -> Result<Fetched, Error> {
     let mut attempts = 1..ATTEMPTS_MAX;
-    let (lines, line, plan) = loop {
-        let found = Lines::read(location).and_then(|lines| {
-            let (line, plan) = lines.find(&selection.cluster, selection.target, selection.now)?;
-            Ok((lines, line, plan))
+    let (timelines, timeline, plan) = loop {
+        let found = Timelines::read(location).and_then(|timelines| {
+            let (timeline, plan) =
+                timelines.find(&selection.cluster, selection.target, selection.now)?;
+            Ok((timelines, timeline, plan))
         });
         match found {
             Err(Error::Gone(_) | Error::Missing { .. }) if attempts.next().is_some() => {}
@@ -57,7 +58,7 @@ pub fn fetch(
         }
     };
     let mut download = Download::new(location, &selection.identities, dir, progress);
-    let mut replay = download.any_path(&line, &plan)?;
+    let mut replay = download.any_path(&timeline, &plan)?;
     if let Target::Index(index) = selection.target {
         replay.cut_after(index);
     }
@@ -65,9 +66,10 @@ pub fn fetch(
     let time = if let Target::Time(seconds) = selection.target { Some(seconds) } else { None };
     let mut fetched = Fetched::of(location, replay.state_at(revision, time)?);
     fetched.seconds =
-        time.or_else(|| last_seen(&line, &fetched, selection.now)).unwrap_or(fetched.seconds);
+        time.or_else(|| last_seen(&timeline, &fetched, selection.now)).unwrap_or(fetched.seconds);
     fetched.detours = download.into_detours();
-    fetched.replaced = lines.replaced_by_restore(&selection.cluster).into_iter().cloned().collect();
+    fetched.replaced =
+        timelines.replaced_by_restore(&selection.cluster).into_iter().cloned().collect();
     Ok(fetched)
 }
 
@@ -114,7 +116,7 @@ fn revision_of(replay: &Replay, plan: &Plan, selection: &Selection) -> Result<i6
 }
 
 /// The last time at which the cluster is known to have had a state.
-fn last_seen(line: &Line, fetched: &Fetched, now: u64) -> Option<u64> {
-    let same = line.history().into_iter().filter(|it| it.point == fetched.point());
+fn last_seen(timeline: &Timeline, fetched: &Fetched, now: u64) -> Option<u64> {
+    let same = timeline.history().into_iter().filter(|it| it.point == fetched.point());
     same.map(|it| it.stamp.seconds).rfind(|seconds| is_past(*seconds, now))
 }

@@ -20,7 +20,7 @@ use prost::Message;
 use crate::changes::Preface;
 use crate::error::Error;
 use crate::keys::Identities;
-use crate::name::{Dated, LineId, Object, Point, Stamp};
+use crate::name::{Dated, Object, Point, Stamp, TimelineId};
 use crate::part::{Header, Parts, read_frame, write_frame};
 use crate::plan::Plan;
 
@@ -47,7 +47,7 @@ struct Part {
 
 /// The state at one revision.
 pub(super) struct State {
-    pub(super) line: LineId,
+    pub(super) timeline: TimelineId,
     pub(super) at: Point,
     /// True if it lies within a part, so that it has more than the entries up to its index.
     pub(super) is_cut: bool,
@@ -135,7 +135,7 @@ impl Replay {
         let Replay { first, full, parts, mut marks, spool } = self;
         marks.retain(|mark| mark.revision <= revision);
         let mut state = State {
-            line: first.line,
+            timeline: first.timeline,
             at: first.to,
             is_cut: false,
             seconds: first.stamp.seconds,
@@ -174,7 +174,7 @@ impl Replay {
         if header.from_index > end.point.index
             || (header.from_index < end.point.index && !preface.is_whole)
         {
-            return Err(Error::Missing { line: object.line, end });
+            return Err(Error::Missing { timeline: object.timeline, end });
         }
         let marks = TimeMark::decode_all(&std::mem::take(&mut preface.time_marks));
         let marks = marks.ok_or("its times are malformed").map_err(damaged(object))?;

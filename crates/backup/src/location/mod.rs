@@ -11,7 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::error::Error;
-use crate::name::LineId;
+use crate::name::TimelineId;
 
 /// Named objects, each of which appears whole or not at all.
 ///
@@ -101,7 +101,7 @@ impl Location {
     }
 
     /// Tests that this member could go on with the backups in the folder of its cluster, as it must once it leads.
-    pub fn check_folder(&self, folder: LineId) -> Result<(), Error> {
+    pub fn check_folder(&self, folder: TimelineId) -> Result<(), Error> {
         self.store.check_folder(&folder.to_string())
     }
 

@@ -9,26 +9,26 @@ use kvorum_mvcc::Read as _;
 
 use super::source::UploadOptions;
 use crate::error::Error;
-use crate::line::Line;
-use crate::name::{LineId, Point};
+use crate::name::{Point, TimelineId};
 use crate::plan::is_past;
+use crate::timeline::Timeline;
 
 /// A folder of this cluster whose history is higher by more is no branch: histories are random.
 const BRANCHES_MAX: u64 = 1 << 16;
 
 /// The folders of one cluster and its branches, as they were listed.
 pub(super) struct Branches {
-    first: LineId,
+    first: TimelineId,
     restored_from: Option<RestoredFrom>,
     /// Those in use, the newest first.
-    lines: Vec<Line>,
+    timelines: Vec<Timeline>,
 }
 
-/// The relation of a line to a cluster. It is the same history if the cluster has been through all that the line holds.
+/// The relation of a timeline to a cluster. It is the same history if the cluster has been through all that the timeline holds.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Relation {
     Same,
-    /// The line's last uploader has left no id, or the cluster has had too many leaders since.
+    /// The timeline's last uploader has left no id, or the cluster has had too many leaders since.
     Unknown,
     Diverged,
 }
@@ -37,72 +37,78 @@ impl Branches {
     pub(super) fn read(options: &UploadOptions) -> Result<Branches, Error> {
         let UploadOptions { source, location, .. } = options;
         let pin = source.pin()?;
-        let first = LineId { cluster: source.cluster(), history: pin.history() };
+        let first = TimelineId { cluster: source.cluster(), history: pin.history() };
         let restored_from = pin.restored_from();
         drop(pin);
-        let number = |id: &LineId| id.history.wrapping_sub(first.history);
+        let number = |id: &TimelineId| id.history.wrapping_sub(first.history);
         let folders = location.store().folders()?;
-        let mut ids: Vec<LineId> = folders.iter().filter_map(|it| LineId::parse(it)).collect();
+        let mut ids: Vec<TimelineId> =
+            folders.iter().filter_map(|it| TimelineId::parse(it)).collect();
         ids.retain(|id| id.cluster == first.cluster && number(id) < BRANCHES_MAX);
         ids.sort_by_key(number);
-        let lines = ids.into_iter().rev().map(|id| Line::read(location, id));
-        let mut lines: Vec<Line> = lines.collect::<Result<_, _>>()?;
-        lines.retain(|line| line.end().is_some() || line.leaders().next().is_some());
-        Ok(Branches { first, restored_from, lines })
+        let timelines = ids.into_iter().rev().map(|id| Timeline::read(location, id));
+        let mut timelines: Vec<Timeline> = timelines.collect::<Result<_, _>>()?;
+        timelines
+            .retain(|timeline| timeline.end().is_some() || timeline.leaders().next().is_some());
+        Ok(Branches { first, restored_from, timelines })
     }
 
-    /// The line that a state continues. None if it has diverged from all, or may have. `now` is in seconds since the Unix epoch.
-    pub(super) fn own(&self, pin: &Pin, now: u64) -> Option<Line> {
-        if self.lines.is_empty() {
-            return Some(Line::new(self.first, Vec::new(), Vec::new()));
+    /// The timeline that a state continues. None if it has diverged from all, or may have. `now` is in seconds since the Unix epoch.
+    pub(super) fn own(&self, pin: &Pin, now: u64) -> Option<Timeline> {
+        if self.timelines.is_empty() {
+            return Some(Timeline::new(self.first, Vec::new(), Vec::new()));
         }
-        let same = self.lines.iter().find(|line| relation(pin, line) == Relation::Same);
+        let same = self.timelines.iter().find(|timeline| relation(pin, timeline) == Relation::Same);
         // A branch whose leader cannot be checked may be an abandoned one. Version 0.3.0 always continued the newest.
-        let only_choice = self.lines.first().filter(|line| {
-            (self.lines.len() == 1 || line.leaders().next().is_none())
-                && relation(pin, line) == Relation::Unknown
-                && !is_rewritten(pin, line, now)
+        let only_choice = self.timelines.first().filter(|timeline| {
+            (self.timelines.len() == 1 || timeline.leaders().next().is_none())
+                && relation(pin, timeline) == Relation::Unknown
+                && !is_rewritten(pin, timeline, now)
         });
         same.or(only_choice).cloned()
     }
 
-    /// True if a line has got as far as an index.
+    /// True if a timeline has got as far as an index.
     pub(super) fn reach(&self, index: u64) -> bool {
-        self.lines.iter().filter_map(Line::end).any(|end| end.point.index >= index)
+        self.timelines.iter().filter_map(Timeline::end).any(|end| end.point.index >= index)
     }
 
     /// A folder for a cluster that has diverged from all. It is nobody's heir: the original may run, or come back.
-    pub(super) fn begin(&self) -> Line {
-        let last = self.lines.first().map_or(self.first, |line| line.id);
+    pub(super) fn begin(&self) -> Timeline {
+        let last = self.timelines.first().map_or(self.first, |timeline| timeline.id);
         tracing::warn!(
             folder = %last,
             "the backups hold changes that this cluster lacks, as after a return to an older copy of its disks: \
              continuing in a new folder; set --backup-cluster to the one that counts"
         );
-        Line::new(LineId { history: last.history.wrapping_add(1), ..last }, Vec::new(), Vec::new())
+        Timeline::new(
+            TimelineId { history: last.history.wrapping_add(1), ..last },
+            Vec::new(),
+            Vec::new(),
+        )
     }
 
-    /// The state from which a line was restored. For a branch, that is the beginning of the one before it.
-    pub(super) fn origin_of(&self, id: LineId) -> Option<RestoredFrom> {
+    /// The state from which a timeline was restored. For a branch, that is the beginning of the one before it.
+    pub(super) fn origin_of(&self, id: TimelineId) -> Option<RestoredFrom> {
         match id == self.first {
             true => self.restored_from,
-            false => Some(LineId { history: id.history.wrapping_sub(1), ..id }.at(0)),
+            false => Some(TimelineId { history: id.history.wrapping_sub(1), ..id }.at(0)),
         }
     }
 }
 
-/// The line must have been listed before the state was pinned.
-pub(super) fn relation(pin: &Pin, line: &Line) -> Relation {
+/// The timeline must have been listed before the state was pinned.
+pub(super) fn relation(pin: &Pin, timeline: &Timeline) -> Relation {
     let state = Point { index: pin.position().index, revision: pin.view().revision() };
-    relation_of(state, &pin.leaderships(), line)
+    relation_of(state, &pin.leaderships(), timeline)
 }
 
-fn relation_of(state: Point, leaderships: &[Leadership], line: &Line) -> Relation {
-    let end = line.end().unwrap_or_default().point;
+fn relation_of(state: Point, leaderships: &[Leadership], timeline: &Timeline) -> Relation {
+    let end = timeline.end().unwrap_or_default().point;
     if end.index > state.index || end.revision > state.revision {
         return Relation::Diverged;
     }
-    let Some((term, last_id)) = line.leaders().max() else { return Relation::Unknown };
+    let Some((term, last_id)) = timeline.leaders().max() else { return Relation::Unknown };
     let Some(at) = leaderships.iter().rposition(|it| it.first.term <= term) else {
         return Relation::Unknown;
     };
@@ -111,9 +117,9 @@ fn relation_of(state: Point, leaderships: &[Leadership], line: &Line) -> Relatio
     // A copy that was made during that term has ended it earlier.
     let next_index = leaderships.get(at + 1).map_or(u64::MAX, |next| next.first.index);
     let (led, others): (Vec<&_>, Vec<&_>) =
-        line.objects().iter().partition(|it| it.generation <= term);
+        timeline.objects().iter().partition(|it| it.generation <= term);
     let led_index = led.iter().map(|it| it.to.index).max().unwrap_or(0);
-    if own.first.term != term || line.leaders().any(is_rival) || led_index >= next_index {
+    if own.first.term != term || timeline.leaders().any(is_rival) || led_index >= next_index {
         return Relation::Diverged;
     }
     match own.id != 0 && last_id != 0 && others.iter().all(|it| it.to.index <= led_index) {
@@ -122,10 +128,10 @@ fn relation_of(state: Point, leaderships: &[Leadership], line: &Line) -> Relatio
     }
 }
 
-/// True if the cluster has written a line's last revision after that was saved, unless a clock that was ahead has dated it.
-fn is_rewritten(pin: &Pin, line: &Line, now: u64) -> bool {
-    let Some(end) = line.end().map(|end| end.point) else { return false };
-    let same = line.history().into_iter().filter(|it| it.point.revision == end.revision);
+/// True if the cluster has written a timeline's last revision after that was saved, unless a clock that was ahead has dated it.
+fn is_rewritten(pin: &Pin, timeline: &Timeline, now: u64) -> bool {
+    let Some(end) = timeline.end().map(|end| end.point) else { return false };
+    let same = timeline.history().into_iter().filter(|it| it.point.revision == end.revision);
     let saved = same.map(|it| it.stamp.seconds).max().unwrap_or(0);
     let written = pin.view().time_of(end.revision);
     written.is_some_and(|written| written > saved + 1 && is_past(written, now))
@@ -140,13 +146,14 @@ mod tests {
     use crate::name::tests::{changes, full};
     use crate::note::Note;
 
-    /// The relation to a line that the leader with id 7 has continued up to index 20, in term 2.
+    /// The relation to a timeline that the leader with id 7 has continued up to index 20, in term 2.
     fn relation_at(index: u64, leaderships: &[[u64; 3]], more: &[Object]) -> Relation {
         let objects = [&[full(10), Object { generation: 2, ..changes(10, 20) }], more].concat();
-        let line = Line::new(LineId::default(), objects, vec![Note::Leader { term: 2, id: 7 }]);
+        let timeline =
+            Timeline::new(TimelineId::default(), objects, vec![Note::Leader { term: 2, id: 7 }]);
         let of =
             |&[term, first, id]: &[u64; 3]| Leadership { first: Position::new(term, first), id };
-        relation_of(full(index).to, &leaderships.iter().map(of).collect::<Vec<_>>(), &line)
+        relation_of(full(index).to, &leaderships.iter().map(of).collect::<Vec<_>>(), &timeline)
     }
 
     #[test]

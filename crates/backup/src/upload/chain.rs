@@ -1,9 +1,9 @@
 //! The objects from the newest full backup on, which an uploader continues.
 
 use crate::changes::Baseline;
-use crate::line::Span;
 use crate::name::{Object, Point, Stamp};
 use crate::retention::DAY_SECONDS;
+use crate::timeline::Span;
 
 /// Fewer changes never cause a full backup, however small the last one was.
 const CHANGES_BYTES_MIN: u64 = 16 << 20;

@@ -1,6 +1,6 @@
 //! Reads objects back, merges small ones, and deletes those that nothing needs.
 //!
-//! Only the uploader's own line is touched. Each deletion rests on an object that was read back and verified, and on a
+//! Only the uploader's own timeline is touched. Each deletion rests on an object that was read back and verified, and on a
 //! generation that a quorum has just confirmed. Damage ends a round, since the listing is outdated then.
 
 use std::io::{Read, Write};
@@ -11,13 +11,13 @@ use super::notes;
 use super::read_back::Suspects;
 use super::source::{Event, UploadOptions};
 use crate::error::Error;
-use crate::line::Line;
-use crate::lineage::Lines;
+use crate::lineage::Timelines;
 use crate::name::{Dated, Kind, Object};
 use crate::note::Note;
 use crate::part::Parts;
 use crate::retention::DAY_SECONDS;
 use crate::scrub;
+use crate::timeline::Timeline;
 
 /// The number of objects that are merged into one: five minutes by default.
 pub(super) const MERGED_COUNT: usize = 60;
@@ -38,7 +38,7 @@ const SCRUB_NOTE_SECONDS: u64 = 60 * 60;
 pub(super) struct Maintenance {
     pub(super) options: Arc<UploadOptions>,
     pub(super) generation: u64,
-    pub(super) line: Line,
+    pub(super) timeline: Timeline,
     /// The end of the uploader's chain, and the present time.
     pub(super) saved: Dated,
     /// The full backup of that chain, if the uploader cannot read it.
@@ -86,11 +86,11 @@ impl Maintenance {
             return Err(Error::Cancelled);
         }
         let own = branches.own(&options.source.pin()?, options.source.unix_seconds());
-        let Some(line) = own else { return Ok(()) };
-        let Some(saved) = line.newest_span().map(|span| span.end) else { return Ok(()) };
+        let Some(timeline) = own else { return Ok(()) };
+        let Some(saved) = timeline.newest_span().map(|span| span.end) else { return Ok(()) };
         let progress = Progress::default();
         let mut round =
-            Maintenance { options, generation, line, saved, unreadable: None, progress };
+            Maintenance { options, generation, timeline, saved, unreadable: None, progress };
         let mut failures = Failures::default();
         round.delete_expired(&mut failures)?;
         if failures.refused_count > 0 {
@@ -102,20 +102,20 @@ impl Maintenance {
 
     /// True if an object is intact. One that cannot be read stops no work on the others.
     fn verify(&mut self, object: &Object, failures: &mut Failures) -> Result<bool, Error> {
-        let result = self.progress.suspects.read_back(&self.options, &self.line, object)?;
+        let result = self.progress.suspects.read_back(&self.options, &self.timeline, object)?;
         Ok(result.map_err(|error| _ = failures.first.get_or_insert(error)).is_ok())
     }
 
     fn scrub(&mut self, failures: &mut Failures) -> Result<(), Error> {
         let uptime = self.saved.stamp.uptime;
-        let noted = notes::scrubbed(&self.line);
+        let noted = notes::scrubbed(&self.timeline);
         let done = self.progress.scrubbed.or(noted).unwrap_or(uptime).min(uptime);
-        let round = scrub::round(&self.line, done, uptime);
-        for suspect in self.progress.suspects.begin_round(&self.line) {
+        let round = scrub::round(&self.timeline, done, uptime);
+        for suspect in self.progress.suspects.begin_round(&self.timeline) {
             self.verify(&suspect, failures)?;
         }
         // Only another object can tell a bad one from a location that returns none.
-        if let Some(full) = self.unreadable.filter(|_| self.line.objects().len() > 1) {
+        if let Some(full) = self.unreadable.filter(|_| self.timeline.objects().len() > 1) {
             self.verify(&full, failures)?;
         }
         for object in &round.objects {
@@ -123,7 +123,7 @@ impl Maintenance {
         }
         self.progress.scrubbed = Some(round.uptime);
         if noted.is_none_or(|noted| round.uptime >= noted.saturating_add(SCRUB_NOTE_SECONDS)) {
-            Note::Scrubbed(round.uptime).write(&self.options.location, self.line.id)?;
+            Note::Scrubbed(round.uptime).write(&self.options.location, self.timeline.id)?;
         }
         Ok(())
     }
@@ -134,7 +134,7 @@ impl Maintenance {
         let stays = |it: &Object| {
             it.kind == Kind::Merged || it.bytes > SMALL_BYTES_MAX || it.to.index > end_index
         };
-        for span in self.line.spans() {
+        for span in self.timeline.spans() {
             for sources in span.changes.split(stays).flat_map(|run| run.chunks_exact(MERGED_COUNT))
             {
                 match self.merge(sources, failures) {
@@ -151,7 +151,7 @@ impl Maintenance {
         let generation = sources.iter().map(|it| it.generation).max().unwrap_or(0);
         let last = sources[sources.len() - 1];
         let merged = Object { kind: Kind::Merged, from: sources[0].from, generation, ..last };
-        if self.line.damaged().iter().any(|it| it.is(&merged)) {
+        if self.timeline.damaged().iter().any(|it| it.is(&merged)) {
             return Ok(());
         }
         let mut writer = location.writer(&merged.to_string(), &|_| {});
@@ -168,15 +168,15 @@ impl Maintenance {
             }
             writer.write_all(&bytes)?;
         }
-        self.line = self.line.changed(&[Object { bytes: writer.finish()?, ..merged }], &[]);
+        self.timeline = self.timeline.changed(&[Object { bytes: writer.finish()?, ..merged }], &[]);
         Ok(())
     }
 
     fn clean_up(&mut self, failures: &mut Failures) -> Result<(), Error> {
         self.delete_merged_sources(failures)?;
         self.delete_expired(failures)?;
-        let obsolete = notes::obsolete(&self.line);
-        self.delete(obsolete.iter().map(|note| note.name(self.line.id)), failures)?;
+        let obsolete = notes::obsolete(&self.timeline);
+        self.delete(obsolete.iter().map(|note| note.name(self.timeline.id)), failures)?;
         if failures.refused_count > 0 {
             self.progress.rounds_without_deletions = REFUSAL_ROUNDS;
         }
@@ -187,14 +187,14 @@ impl Maintenance {
     }
 
     fn delete_merged_sources(&mut self, failures: &mut Failures) -> Result<(), Error> {
-        let chains = self.line.spans().into_iter().flat_map(|span| span.changes);
+        let chains = self.timeline.spans().into_iter().flat_map(|span| span.changes);
         for merged in chains.filter(|it| it.kind == Kind::Merged) {
             let is_source = |it: &&Object| {
                 it.kind == Kind::Changes
                     && merged.from.index <= it.from.index
                     && it.to.index <= merged.to.index
             };
-            let all = self.line.objects().iter().chain(self.line.damaged());
+            let all = self.timeline.objects().iter().chain(self.timeline.damaged());
             let sources: Vec<Object> = all.filter(is_source).copied().collect();
             if failures.refused_count >= DELETE_BATCH {
                 break;
@@ -208,7 +208,7 @@ impl Maintenance {
 
     fn delete_expired(&mut self, failures: &mut Failures) -> Result<(), Error> {
         let now = self.saved.stamp;
-        let expiry = self.options.retention.expired(&self.line, now);
+        let expiry = self.options.retention.expired(&self.timeline, now);
         if expiry.objects.is_empty() {
             return Ok(());
         }
@@ -222,13 +222,13 @@ impl Maintenance {
             }
         }
         self.delete_objects(&expiry.objects, failures)?;
-        self.options.location.store().remove_abandoned_uploads(&self.line.id.to_string())
+        self.options.location.store().remove_abandoned_uploads(&self.timeline.id.to_string())
     }
 
     fn delete_objects(&mut self, objects: &[Object], failures: &mut Failures) -> Result<(), Error> {
         let gone = self.delete(objects.iter().map(Object::to_string), failures)?;
         let gone: Vec<Object> = gone.into_iter().map(|at| objects[at]).collect();
-        self.line = self.line.changed(&[], &gone);
+        self.timeline = self.timeline.changed(&[], &gone);
         Ok(())
     }
 
@@ -259,9 +259,9 @@ impl Maintenance {
     /// Marks the clusters that were restored from this one: it still runs, so they are no heirs.
     fn mark_copies(&self) -> Result<(), Error> {
         let UploadOptions { source, location, .. } = &*self.options;
-        let lines = Lines::read_except(location, &self.line)?;
-        for copy in lines.children(&self.line).filter(|_| source.confirm(self.generation)) {
-            Note::Copy(copy.id).write(location, self.line.id)?;
+        let timelines = Timelines::read_except(location, &self.timeline)?;
+        for copy in timelines.children(&self.timeline).filter(|_| source.confirm(self.generation)) {
+            Note::Copy(copy.id).write(location, self.timeline.id)?;
             tracing::warn!(
                 copy = %copy.id,
                 "a cluster that was restored from this one uses the same backup location: a restore now needs \

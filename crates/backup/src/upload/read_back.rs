@@ -2,10 +2,10 @@
 
 use super::source::UploadOptions;
 use crate::error::Error;
-use crate::line::Line;
 use crate::name::Object;
 use crate::note::Note;
 use crate::part::verify;
+use crate::timeline::Timeline;
 
 /// An object counts as damaged if it cannot be read in so many rounds in a row, while others can.
 const UNREADABLE_ROUNDS_MAX: u32 = 3;
@@ -20,9 +20,9 @@ pub(super) struct Suspects {
 
 impl Suspects {
     /// Returns the objects to read again in this round.
-    pub(super) fn begin_round(&mut self, line: &Line) -> Vec<Object> {
+    pub(super) fn begin_round(&mut self, timeline: &Timeline) -> Vec<Object> {
         self.round += 1;
-        self.since.retain(|(object, _)| line.objects().contains(object));
+        self.since.retain(|(object, _)| timeline.objects().contains(object));
         self.since.iter().map(|(object, _)| *object).collect()
     }
 
@@ -30,7 +30,7 @@ impl Suspects {
     pub(super) fn read_back(
         &mut self,
         options: &UploadOptions,
-        line: &Line,
+        timeline: &Timeline,
         object: &Object,
     ) -> Result<Result<(), Error>, Error> {
         let known = self.since.iter().position(|(suspect, _)| suspect == object);
@@ -41,7 +41,7 @@ impl Suspects {
             Err(error @ (Error::Request(_) | Error::Refused(_))) => error,
             Err(error) => return Err(error),
         };
-        if !can_read_another(options, line, object) {
+        if !can_read_another(options, timeline, object) {
             self.since.extend(known.map(|_| (*object, self.round)));
             return if let Error::Refused(_) = error { Ok(Err(error)) } else { Err(error) };
         }
@@ -49,7 +49,7 @@ impl Suspects {
         if self.round - since + 1 < UNREADABLE_ROUNDS_MAX {
             return Ok(Err(error));
         }
-        Note::damaged(object).write(&options.location, object.line)?;
+        Note::damaged(object).write(&options.location, object.timeline)?;
         Err(Error::Damaged { name: object.to_string(), what: error.to_string() })
     }
 }
@@ -62,36 +62,36 @@ pub(super) fn read_back(options: &UploadOptions, object: &Object) -> Result<(), 
         result => result,
     };
     if let Err(Error::Damaged { .. }) = result {
-        Note::damaged(object).write(location, object.line)?;
+        Note::damaged(object).write(location, object.timeline)?;
     }
     result
 }
 
 /// Tells a bad object from a bad location. True also if there is no other.
-fn can_read_another(options: &UploadOptions, line: &Line, object: &Object) -> bool {
-    let controls = controls(line, object);
+fn can_read_another(options: &UploadOptions, timeline: &Timeline, object: &Object) -> bool {
+    let controls = controls(timeline, object);
     let can_read = |it: &Object| options.location.store().read(&it.to_string(), 0..1).is_ok();
     controls.is_empty() || controls.iter().any(can_read)
 }
 
 /// Other objects of different ages, since a change of keys or permissions hits all of one time.
-fn controls(line: &Line, object: &Object) -> Vec<Object> {
-    let others = || line.objects().iter().filter(|it| *it != object);
-    let full = line.fulls().rfind(|it| *it != object);
+fn controls(timeline: &Timeline, object: &Object) -> Vec<Object> {
+    let others = || timeline.objects().iter().filter(|it| *it != object);
+    let full = timeline.fulls().rfind(|it| *it != object);
     [others().next_back(), full, others().next()].into_iter().flatten().copied().collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::line::tests::line;
     use crate::name::tests::{changes, full};
+    use crate::timeline::tests::timeline;
 
     #[test]
     fn the_controls_are_the_newest_object_the_newest_full_backup_and_the_oldest() {
         let objects =
             [full(1), changes(1, 2), changes(2, 3), full(3), changes(3, 4), changes(4, 5)];
-        assert_eq!(controls(&line(&objects), &objects[1]), [changes(4, 5), full(3), full(1)]);
-        assert!(controls(&line(&[full(1)]), &full(1)).is_empty());
+        assert_eq!(controls(&timeline(&objects), &objects[1]), [changes(4, 5), full(3), full(1)]);
+        assert!(controls(&timeline(&[full(1)]), &full(1)).is_empty());
     }
 }

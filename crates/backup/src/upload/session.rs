@@ -15,9 +15,9 @@ use super::notes;
 use super::source::{Event, Saved, UploadOptions};
 use crate::changes::{Baseline, Changes};
 use crate::error::Error;
-use crate::line::Line;
-use crate::name::{Dated, Kind, LineId, Object, Point, Stamp};
+use crate::name::{Dated, Kind, Object, Point, Stamp, TimelineId};
 use crate::note::Note;
+use crate::timeline::Timeline;
 
 /// The generation of a member that does not lead. A chain takes its objects only where there are no others.
 const NO_GENERATION: u64 = 0;
@@ -28,11 +28,11 @@ const FULL_RETRY_INTERVALS: u32 = 12;
 pub(super) struct Session {
     options: Arc<UploadOptions>,
     generation: u64,
-    line: LineId,
+    timeline: TimelineId,
     origin: Option<RestoredFrom>,
     /// The first generation that has used the present recipients.
     recipients_since: u64,
-    /// The uptime of the line when this session began, and the monotonic clock then.
+    /// The uptime of the timeline when this session began, and the monotonic clock then.
     uptime: u64,
     began_at: Duration,
     /// The wall clock at the last saved state.
@@ -40,7 +40,7 @@ pub(super) struct Session {
     /// None until a full backup is complete. Changes without one could not be restored.
     chain: Option<Chain>,
     /// A listing that the maintenance has yet to work on.
-    listed: Option<Line>,
+    listed: Option<Timeline>,
     progress: Progress,
     has_failed: bool,
     /// The full backup that the last probe could not read.
@@ -64,7 +64,7 @@ struct Capture {
 }
 
 impl Session {
-    /// Finds the end of the cluster's line.
+    /// Finds the end of the cluster's timeline.
     pub(super) fn open(options: &Arc<UploadOptions>, generation: u64) -> Result<Session, Error> {
         let branches = Branches::read(options)?;
         // All that was listed is older than a state that is pinned after this.
@@ -72,13 +72,13 @@ impl Session {
             return Err(Error::Cancelled);
         }
         let own = branches.own(&options.source.pin()?, options.source.unix_seconds());
-        let line = own.unwrap_or_else(|| branches.begin());
-        notes::record_older_heir(options, &line)?;
-        let mut session = Session::at_end_of(&line, options, generation);
-        session.origin = branches.origin_of(line.id);
-        session.take_listing(line)?;
+        let timeline = own.unwrap_or_else(|| branches.begin());
+        notes::record_older_heir(options, &timeline)?;
+        let mut session = Session::at_end_of(&timeline, options, generation);
+        session.origin = branches.origin_of(timeline.id);
+        session.take_listing(timeline)?;
         let url = options.location.url();
-        tracing::info!(url, folder = %session.line, generation, "this member uploads the backups now");
+        tracing::info!(url, folder = %session.timeline, generation, "this member uploads the backups now");
         Ok(session)
     }
 
@@ -87,36 +87,36 @@ impl Session {
         let branches = Branches::read(options)?;
         let pin = options.source.pin()?;
         let needs_leader = || Error::NotFound("only a leader can begin a new chain".to_owned());
-        let Some(line) = branches.own(&pin, options.source.unix_seconds()) else {
+        let Some(timeline) = branches.own(&pin, options.source.unix_seconds()) else {
             return if branches.reach(pin.position().index) { Ok(()) } else { Err(needs_leader()) };
         };
-        if line.end().is_some_and(|end| end.point.index >= pin.position().index) {
+        if timeline.end().is_some_and(|end| end.point.index >= pin.position().index) {
             return Ok(());
         }
         drop(pin);
-        let mut session = Session::at_end_of(&line, options, NO_GENERATION);
+        let mut session = Session::at_end_of(&timeline, options, NO_GENERATION);
         let capture = session.capture_after(|| false)?;
         session.drop_compacted_chain(&capture.pin);
         let has_own_keys = |(_, known)| known == options.recipients.fingerprint();
-        if session.chain.is_none() || !line.recipients().is_none_or(has_own_keys) {
+        if session.chain.is_none() || !timeline.recipients().is_none_or(has_own_keys) {
             return Err(needs_leader());
         }
-        notes::record_older_heir(options, &line)?;
-        notes::write_leader(options, &line, notes::leader_of(&capture.pin))?;
+        notes::record_older_heir(options, &timeline)?;
+        notes::write_leader(options, &timeline, notes::leader_of(&capture.pin))?;
         session.upload_changes(capture, false).map(drop)
     }
 
-    fn at_end_of(line: &Line, options: &Arc<UploadOptions>, generation: u64) -> Session {
+    fn at_end_of(timeline: &Timeline, options: &Arc<UploadOptions>, generation: u64) -> Session {
         Session {
             options: options.clone(),
             generation,
-            line: line.id,
+            timeline: timeline.id,
             origin: None,
             recipients_since: 0,
-            uptime: line.uptime(),
+            uptime: timeline.uptime(),
             began_at: options.source.now(),
-            saved_seconds: line.end().map_or(0, |end| end.stamp.seconds),
-            chain: line.newest_span().as_ref().map(Chain::of),
+            saved_seconds: timeline.end().map_or(0, |end| end.stamp.seconds),
+            chain: timeline.newest_span().as_ref().map(Chain::of),
             listed: None,
             progress: Progress::default(),
             has_failed: false,
@@ -169,7 +169,7 @@ impl Session {
     /// Takes the result of a job that this session has begun.
     pub(super) fn finish(&mut self, outcome: Outcome) {
         match outcome {
-            Outcome::Full(Some((full, _))) if full.line != self.line => {}
+            Outcome::Full(Some((full, _))) if full.timeline != self.timeline => {}
             Outcome::Full(Some((full, baseline))) => {
                 let end = full.to;
                 let first = Chain { full, changes_bytes: 0, end, baseline: Some(baseline) };
@@ -315,7 +315,8 @@ impl Session {
     fn write_heartbeat(&mut self, stamp: Stamp) -> Result<(), Error> {
         self.look_for_full()?;
         let Some(chain) = &self.chain else { return Ok(()) };
-        Note::Seen(Dated { point: chain.end, stamp }).write(&self.options.location, self.line)?;
+        Note::Seen(Dated { point: chain.end, stamp })
+            .write(&self.options.location, self.timeline)?;
         self.saved_seconds = stamp.seconds;
         self.heartbeat_from = self.options.source.now() + self.options.heartbeat_interval();
         Ok(())
@@ -333,21 +334,22 @@ impl Session {
     fn list(&mut self) -> Result<(), Error> {
         // A listing cannot tell that an object has lost its end.
         self.look_for_full()?;
-        let line = Line::read(&self.options.location, self.line)?;
+        let timeline = Timeline::read(&self.options.location, self.timeline)?;
         // A leader that was deposed finds its successor's objects.
         let source = &self.options.source;
-        let has_diverged = || Ok::<_, Error>(relation(&source.pin()?, &line) == Relation::Diverged);
+        let has_diverged =
+            || Ok::<_, Error>(relation(&source.pin()?, &timeline) == Relation::Diverged);
         if has_diverged()? && source.confirm(self.generation) && has_diverged()? {
-            return Err(Error::Diverged(self.line));
+            return Err(Error::Diverged(self.timeline));
         }
-        self.take_listing(line)
+        self.take_listing(timeline)
     }
 
     /// Compares the chain with the folder: somebody may have deleted objects, or the maintenance has found damage.
-    fn take_listing(&mut self, line: Line) -> Result<(), Error> {
-        self.options.source.report(Event::Listed(&line));
+    fn take_listing(&mut self, timeline: Timeline) -> Result<(), Error> {
+        self.options.source.report(Event::Listed(&timeline));
         if let Some(chain) = &mut self.chain {
-            match line.newest_span() {
+            match timeline.newest_span() {
                 Some(span) if span.end.point.index >= chain.end.index => {
                     *chain = Chain {
                         // The listed size may be that after a truncation.
@@ -361,8 +363,8 @@ impl Session {
             }
         }
         self.recipients_since =
-            notes::write_missing(&self.options, &line, self.origin, self.generation)?;
-        self.listed = Some(line);
+            notes::write_missing(&self.options, &timeline, self.origin, self.generation)?;
+        self.listed = Some(timeline);
         self.listing_from = self.options.source.now() + self.options.listing_interval();
         Ok(())
     }
@@ -372,7 +374,7 @@ impl Session {
         let location = &self.options.location;
         match location.store().size(&full.to_string())? {
             Some(bytes) if bytes == full.bytes => return Ok(()),
-            Some(_) => Note::damaged(&full).write(location, self.line)?,
+            Some(_) => Note::damaged(&full).write(location, self.timeline)?,
             None => {}
         }
         self.options.source.report(Event::Lost);
@@ -395,8 +397,8 @@ impl Session {
     }
 
     fn full_object(&self, Dated { point, stamp }: Dated) -> Object {
-        let Session { line, generation, .. } = *self;
-        Object { line, kind: Kind::Full, from: point, to: point, stamp, generation, bytes: 0 }
+        let Session { timeline, generation, .. } = *self;
+        Object { timeline, kind: Kind::Full, from: point, to: point, stamp, generation, bytes: 0 }
     }
 
     fn full_backup(&self, state: Dated, pin: Pin, requests: Vec<u64>) -> FullBackup {
@@ -413,7 +415,7 @@ impl Session {
         let maintenance = Maintenance {
             options: self.options.clone(),
             generation: self.generation,
-            line: self.listed.take()?,
+            timeline: self.listed.take()?,
             saved,
             unreadable: self.unreadable,
             progress: std::mem::take(&mut self.progress),

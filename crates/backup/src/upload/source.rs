@@ -9,11 +9,11 @@ use kvorum_types::ClusterId;
 
 use crate::error::Error;
 use crate::keys::Recipients;
-use crate::line::Line;
 use crate::location::Location;
 use crate::name::{Dated, Object};
 use crate::part;
 use crate::retention::Retention;
+use crate::timeline::Timeline;
 
 /// The number of intervals between two notes that the cluster has its state, and the time to which that is cut.
 const HEARTBEAT_INTERVALS: u32 = 12;
@@ -56,7 +56,7 @@ pub enum Event<'a> {
     /// This member has become the uploader, or is that no longer.
     Leads(bool),
     /// The folder of the cluster holds this.
-    Listed(&'a Line),
+    Listed(&'a Timeline),
     /// The changes after this revision are still to be uploaded.
     Needs(i64),
     /// The location can restore the current state.

@@ -5,8 +5,8 @@ use std::path::Path;
 
 use indicatif::DecimalBytes;
 use kvorum_backup::{
-    Access, Choice, Error, Executor, Fetched, Identities, Line, LineId, Lines, Location, Point,
-    Pruning, Selection, Span, Target, fetch, fetch_span,
+    Access, Choice, Error, Executor, Fetched, Identities, Location, Point, Pruning, Selection,
+    Span, Target, Timeline, TimelineId, Timelines, fetch, fetch_span,
 };
 use kvorum_machine::InitialState;
 use kvorum_types::ClusterId;
@@ -61,13 +61,13 @@ impl Opened {
         Ok(state)
     }
 
-    fn lines(&self) -> Result<Lines, Failure> {
-        Lines::read(&self.location).map_err(self.failed())
+    fn timelines(&self) -> Result<Timelines, Failure> {
+        Timelines::read(&self.location).map_err(self.failed())
     }
 
     /// `--restore-from` takes the heir of a named cluster, and the commands do not. So they say that there is one.
-    fn warn_of_heirs(&self, lines: &Lines) -> Result<(), Failure> {
-        for heir in lines.heirs(&self.selection.cluster).map_err(self.failed())? {
+    fn warn_of_heirs(&self, timelines: &Timelines) -> Result<(), Failure> {
+        for heir in timelines.heirs(&self.selection.cluster).map_err(self.failed())? {
             let end = heir.end().unwrap_or_default();
             errln!(
                 "Warning: cluster {} has replaced the named one, and has backups until {end}",
@@ -84,27 +84,37 @@ impl Opened {
 
 pub(crate) fn list(command: &LocationCommand, output: SnapshotOutput) -> Result<(), Failure> {
     let opened = Opened::of(command)?;
-    let lines = opened.lines()?;
-    let lines = match &opened.selection.cluster {
-        Choice::Only => lines.all(),
-        named => std::slice::from_ref(lines.choose(named).map_err(opened.failed())?),
+    let timelines = opened.timelines()?;
+    let timelines = match &opened.selection.cluster {
+        Choice::Only => timelines.all(),
+        named => std::slice::from_ref(timelines.choose(named).map_err(opened.failed())?),
     };
-    let spans: Vec<(&Line, Span)> = lines
+    let spans: Vec<(&Timeline, Span)> = timelines
         .iter()
-        .flat_map(|line| line.spans().into_iter().map(move |span| (line, span)))
+        .flat_map(|timeline| timeline.spans().into_iter().map(move |span| (timeline, span)))
         .collect();
-    let parent = |line: &Line| line.origin().map(|it| format!("{}-{:x}", it.cluster, it.history));
-    let row = |(line, span): &(&Line, Span)| {
+    let parent = |timeline: &Timeline| {
+        timeline.origin().map(|it| format!("{}-{:x}", it.cluster, it.history))
+    };
+    let row = |(timeline, span): &(&Timeline, Span)| {
         let ends = [span.first.end(), span.end];
         let [from, to] = ends.map(|it| local_time(it.stamp.seconds));
         let size = DecimalBytes(span.bytes()).to_string();
         let [first, last] = ends.map(|it| it.point.revision.to_string());
-        vec![line.id.to_string(), from, to, first, last, size, parent(line).unwrap_or_default()]
+        vec![
+            timeline.id.to_string(),
+            from,
+            to,
+            first,
+            last,
+            size,
+            parent(timeline).unwrap_or_default(),
+        ]
     };
-    let described = |(line, span): &(&Line, Span)| {
+    let described = |(timeline, span): &(&Timeline, Span)| {
         let [from, to] = [span.first.end(), span.end]
             .map(|it| json!({"time": local_time(it.stamp.seconds), "revision": it.point.revision}));
-        json!({"cluster": line.id.to_string(), "from": from, "to": to, "bytes": span.bytes(), "restored_from": parent(line)})
+        json!({"cluster": timeline.id.to_string(), "from": from, "to": to, "bytes": span.bytes(), "restored_from": parent(timeline)})
     };
     let text = match output {
         SnapshotOutput::Json => {
@@ -117,7 +127,7 @@ pub(crate) fn list(command: &LocationCommand, output: SnapshotOutput) -> Result<
         }
     };
     out!("{text}");
-    for error in lines.iter().filter_map(|line| line.covering_spans().err()) {
+    for error in timelines.iter().filter_map(|timeline| timeline.covering_spans().err()) {
         errln!("Warning: {error}");
     }
     Ok(())
@@ -130,25 +140,26 @@ pub(crate) fn restore(
     settings.member.check_bootstrap()?;
     let opened = Opened::of(command)?;
     let staging = Staging::begin(settings)?;
-    let cluster_of = |line, point| restored(settings, &marks(settings, line, point)).cluster;
-    let lines = opened.lines()?;
+    let cluster_of =
+        |timeline, point| restored(settings, &marks(settings, timeline, point)).cluster;
+    let timelines = opened.timelines()?;
     // An operator who repeats the flags of an earlier restore wants one more member of that cluster. Without a name the
     // newest backups are chosen, which are by now its own, and they would make a second cluster.
     if command.state.cluster.is_none() {
-        let checked = lines.refuse_second_cluster(opened.selection.target, &cluster_of);
+        let checked = timelines.refuse_second_cluster(opened.selection.target, &cluster_of);
         checked.map_err(opened.failed())?;
     }
-    opened.warn_of_heirs(&lines)?;
+    opened.warn_of_heirs(&timelines)?;
     let progress = Progress::of_bytes(0);
     // The disk of the new member is the one that has space for its data.
     let state = opened.fetch(&staging.member_dir, &progress)?;
-    let cluster = cluster_of(state.line(), state.point());
+    let cluster = cluster_of(state.timeline(), state.point());
     // The opposite mistake: the chosen state gives the id of a cluster that exists. That needs its parent by name.
-    let joined = lines.cluster_to_join(&opened.selection.cluster, state.line(), cluster);
+    let joined = timelines.cluster_to_join(&opened.selection.cluster, state.timeline(), cluster);
     let joined = joined.map_err(opened.failed())?;
-    if let Some(line) = joined {
+    if let Some(timeline) = joined {
         progress.say(&format!(
-            "Warning: this is one more member of cluster {line}; a new cluster needs a new --initial-cluster-token"
+            "Warning: this is one more member of cluster {timeline}; a new cluster needs a new --initial-cluster-token"
         ));
     } else if let Err(error) = check_bump(&state, cluster, settings.bump_revision) {
         match command.state.is_heir {
@@ -156,8 +167,8 @@ pub(crate) fn restore(
             false => progress.say(&format!("Warning: {error}")),
         }
     }
-    let chosen = lines.choose(&opened.selection.cluster).map_err(opened.failed())?;
-    let has_backups = |heir| lines.all().iter().any(|line| line.id.cluster == heir);
+    let chosen = timelines.choose(&opened.selection.cluster).map_err(opened.failed())?;
+    let has_backups = |heir| timelines.all().iter().any(|timeline| timeline.id.cluster == heir);
     for heir in chosen.recorded_heirs().filter(|heir| *heir != cluster && !has_backups(*heir)) {
         progress.say(&format!(
             "Warning: cluster {heir} has replaced {}, perhaps with an earlier state, and has no backups here", chosen.id
@@ -168,7 +179,7 @@ pub(crate) fn restore(
         let recorded = state.record_heir(&opened.location, cluster, settings.bump_revision);
         recorded.map_err(|error| format!("--as-heir cannot write its record: {error}"))?;
     }
-    let marks = marks(settings, state.line(), state.point());
+    let marks = marks(settings, state.timeline(), state.point());
     let described =
         install(settings, staging, &state, &marks, Some(state.unix_seconds()), &progress)?;
     drop(progress);
@@ -176,7 +187,7 @@ pub(crate) fn restore(
     errln!("  auth       {}", if state.auth().is_enabled() { "enabled" } else { "disabled" });
     errln!(
         "  others     restore them with --backup-cluster {}{}{}",
-        state.line(),
+        state.timeline(),
         target_flag(state.fixed_target().unwrap_or(opened.selection.target)),
         if command.state.is_heir { " --as-heir" } else { "" }
     );
@@ -190,21 +201,26 @@ pub(crate) fn restore(
 
 pub(crate) fn prune(command: &LocationCommand, is_confirmed: bool) -> Result<(), Failure> {
     let opened = Opened::of(command)?;
-    let pruning = Pruning::of(&opened.lines()?, &opened.selection.cluster, opened.selection.now)
-        .map_err(opened.failed())?;
-    let show = |verdict: &str, line: &Line| {
-        let end = line.end().unwrap_or_default();
+    let pruning =
+        Pruning::of(&opened.timelines()?, &opened.selection.cluster, opened.selection.now)
+            .map_err(opened.failed())?;
+    let show = |verdict: &str, timeline: &Timeline| {
+        let end = timeline.end().unwrap_or_default();
         let time = local_time(end.stamp.seconds);
-        let size = DecimalBytes(line.bytes());
-        outln!("{}: {verdict} (until revision {}, {time}; {size})", line.id, end.point.revision);
+        let size = DecimalBytes(timeline.bytes());
+        outln!(
+            "{}: {verdict} (until revision {}, {time}; {size})",
+            timeline.id,
+            end.point.revision
+        );
     };
     show("kept", &pruning.kept);
-    pruning.spared.iter().for_each(|line| show("kept, since it may still run", line));
+    pruning.spared.iter().for_each(|timeline| show("kept, since it may still run", timeline));
     if is_confirmed {
         pruning.run(&opened.location).map_err(opened.failed())?;
     }
     let verdict = if is_confirmed { "removed" } else { "to remove" };
-    pruning.removed.iter().for_each(|line| show(verdict, line));
+    pruning.removed.iter().for_each(|timeline| show(verdict, timeline));
     if pruning.removed.is_empty() {
         outln!("There is no earlier cluster to remove.");
     } else if !is_confirmed {
@@ -217,7 +233,7 @@ pub(crate) fn prune(command: &LocationCommand, is_confirmed: bool) -> Result<(),
 
 pub(crate) fn source(command: &LocationCommand) -> Result<Source, Failure> {
     let opened = Opened::of(command)?;
-    opened.warn_of_heirs(&opened.lines()?)?;
+    opened.warn_of_heirs(&opened.timelines()?)?;
     let state = opened.fetch(&temp_dir(), &Progress::of_bytes(0))?;
     errln!("reading {}", describe(&state));
     Ok(Source::Kvorum(Box::new(state)))
@@ -229,13 +245,13 @@ pub(crate) fn each_state(
     take: &mut dyn FnMut(String, Source) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let opened = Opened::of(command)?;
-    opened.warn_of_heirs(&opened.lines()?)?;
+    opened.warn_of_heirs(&opened.timelines()?)?;
     let mut take = |state: Fetched| take(describe(&state), Source::Kvorum(Box::new(state)));
     if opened.selection.target != Target::Newest {
         return take(opened.fetch(&temp_dir(), &Progress::of_bytes(0))?);
     }
     let spans =
-        || Lines::read(&opened.location)?.choose(&opened.selection.cluster)?.covering_spans();
+        || Timelines::read(&opened.location)?.choose(&opened.selection.cluster)?.covering_spans();
     for listed in spans().map_err(opened.failed())? {
         // The uploader has merged and deleted meanwhile.
         let current =
@@ -265,13 +281,13 @@ fn check_bump(state: &Fetched, cluster: ClusterId, bump: u64) -> Result<(), Fail
 
 fn describe(state: &Fetched) -> String {
     let time = local_time(state.unix_seconds());
-    format!("revision {} of cluster {}, {time}", state.revision(), state.line())
+    format!("revision {} of cluster {}, {time}", state.revision(), state.timeline())
 }
 
 /// Numbers that identify the restored state.
-fn marks(settings: &RestoreArguments, line: LineId, point: Point) -> [u64; 5] {
+fn marks(settings: &RestoreArguments, timeline: TimelineId, point: Point) -> [u64; 5] {
     let revision = point.revision.cast_unsigned();
-    [line.cluster.0, line.history, point.index, revision, settings.bump_revision]
+    [timeline.cluster.0, timeline.history, point.index, revision, settings.bump_revision]
 }
 
 /// The flag for a target, after a space.

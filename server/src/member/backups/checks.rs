@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvorum_backup::{Error, Event, LineId, Location, Sharing, UploadOptions};
+use kvorum_backup::{Error, Event, Location, Sharing, TimelineId, UploadOptions};
 use tracing::warn;
 
 use super::locations;
@@ -60,7 +60,7 @@ impl Checks {
                 location.check(&member.status().id.to_string())?;
                 *probed_at = Some(clock.now());
             }
-            LineId::parse(&state.folder).map_or(Ok(()), |folder| location.check_folder(folder))
+            TimelineId::parse(&state.folder).map_or(Ok(()), |folder| location.check_folder(folder))
         };
         let error = match check() {
             Err(Error::Cancelled) => return,
@@ -105,7 +105,7 @@ impl Checks {
         let own_uploads =
             self.uploading.as_ref().filter(|_| locations::restores_own(&config.backup));
         let state = status.state(clock.now()).unwrap_or_default();
-        let own = LineId::parse(&state.folder);
+        let own = TimelineId::parse(&state.folder);
         if let (Some((_, options)), Ok(restore)) = (own_uploads, &restore) {
             status
                 .update(|it| it.lacks_identity = !restore.identities.can_read(&options.recipients));

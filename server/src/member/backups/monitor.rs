@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvorum_backup::{Event, Executor, FreeSpace, Health, Hold, Landmark, Line, Saved, Span};
+use kvorum_backup::{Event, Executor, FreeSpace, Health, Hold, Landmark, Saved, Span, Timeline};
 use kvorum_consensus::{Clock, RepeatLimit, WallClock};
 use kvorum_peer::CoreMember;
 use kvorum_proto::peer::{BackupAnswer, LocationState, ReportRequest, SavedSpan};
@@ -80,7 +80,7 @@ impl Monitor {
                 status.update(forget_landmark);
                 self.metrics.backups.is_uploader.set(*leads);
             }
-            Event::Listed(line) => status.update(|state| show_listing(state, line)),
+            Event::Listed(timeline) => status.update(|state| show_listing(state, timeline)),
             Event::Sent(bytes) => self.metrics.backups.sent_bytes.add(*bytes),
             Event::SavedFull => self.metrics.backups.fulls.increment(),
             Event::Saved(saved) => {
@@ -221,8 +221,8 @@ fn forget_landmark(state: &mut LocationState) {
     state.seen_name.clear();
 }
 
-fn show_listing(state: &mut LocationState, line: &Line) {
-    let spans = line.spans();
+fn show_listing(state: &mut LocationState, timeline: &Timeline) {
+    let spans = timeline.spans();
     let saved = |span: &Span| SavedSpan {
         from_revision: span.first.to.revision,
         to_revision: span.end.point.revision,
@@ -230,9 +230,9 @@ fn show_listing(state: &mut LocationState, line: &Line) {
         to_unix_seconds: span.end.stamp.seconds,
         bytes: span.bytes(),
     };
-    state.folder = line.id.to_string();
+    state.folder = timeline.id.to_string();
     state.spans = spans[spans.len().saturating_sub(SPANS_MAX)..].iter().map(saved).collect();
-    state.damaged_count = line.damaged().len() as u64;
+    state.damaged_count = timeline.damaged().len() as u64;
 }
 
 fn show_saved(state: &mut LocationState, saved: &Saved) {

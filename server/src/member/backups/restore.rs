@@ -131,7 +131,7 @@ impl Restore {
             Ok(Some((state, bump))) => {
                 self.create(&state, bump)?;
                 self.record(location, &state, bump);
-                let folder = state.line().to_string();
+                let folder = state.timeline().to_string();
                 self.log_restored(&state, Some(state.unix_seconds()), Some(folder));
                 Ok(())
             }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kvorum_backup::{FreeSpace, LineId, Source};
+use kvorum_backup::{FreeSpace, Source, TimelineId};
 use kvorum_machine::InitialState;
 use kvorum_proto::entry::CommandKind;
 use kvorum_proto::wire::{
@@ -51,10 +51,10 @@ impl Cluster {
         time: &Time,
         mut random: Random,
     ) -> Cluster {
-        let line = LineId { cluster: id, history: random.number().max(1) };
-        let log = Log::new(restored, line.history);
+        let timeline = TimelineId { cluster: id, history: random.number().max(1) };
+        let log = Log::new(restored, timeline.history);
         let marks = restored.map(|(state, _)| state.time_marks()).unwrap_or_default();
-        let model = Model::new(line, log.store().revision(), log.keys(), marks, time.now());
+        let model = Model::new(timeline, log.store().revision(), log.keys(), marks, time.now());
         let skew_max = if random.coin() { SKEW_SECONDS_MAX } else { 0 };
         let ahead = [0, random.in_range(0..=skew_max), random.in_range(0..=skew_max)];
         let replicated =
@@ -83,8 +83,8 @@ impl Cluster {
         replicated
     }
 
-    pub(super) fn line(&self) -> LineId {
-        self.replicated.lock().model.line
+    pub(super) fn timeline(&self) -> TimelineId {
+        self.replicated.lock().model.timeline
     }
 
     pub(super) fn leader(&self) -> Option<usize> {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kvorum_backup::{
-    AutomaticRestore, BUMP_REVISION, Choice, Fetched, LineId, Lines, Point, Pruning, Target,
+    AutomaticRestore, BUMP_REVISION, Choice, Fetched, Point, Pruning, Target, TimelineId, Timelines,
 };
 use kvorum_types::ClusterId;
 
@@ -65,8 +65,8 @@ impl World {
 
     pub(super) fn prune(&mut self) -> Verdict {
         let location = self.bucket().calm();
-        let lines = Lines::read(&location).expect("the bucket is calm");
-        let Ok(pruning) = Pruning::of(&lines, &self.own_folder(), self.time.now()) else {
+        let timelines = Timelines::read(&location).expect("the bucket is calm");
+        let Ok(pruning) = Pruning::of(&timelines, &self.own_folder(), self.time.now()) else {
             return Ok(());
         };
         let connection = self.bucket().connect(false);
@@ -99,7 +99,7 @@ impl World {
 
     fn automatic_restore(&self, ignored: &[ClusterId]) -> AutomaticRestore {
         AutomaticRestore {
-            cluster: self.named.map(|line| line.cluster.to_string()),
+            cluster: self.named.map(|timeline| timeline.cluster.to_string()),
             ignored: ignored.iter().map(ToString::to_string).collect(),
             members_fingerprint: self.production.flags.members_fingerprint,
             identities: self.identities.clone(),
@@ -121,7 +121,7 @@ impl World {
         let now = self.time.now();
         let restored = restore.run(&self.bucket().calm(), &std::env::temp_dir(), now, &|_, _| {});
         let replicated = self.production.replicated();
-        let Model { line, claims, jumps, .. } = &replicated.model;
+        let Model { timeline, claims, jumps, .. } = &replicated.model;
         let saved = claims.revisions.last().copied();
         let (state, bump) = match restored {
             Ok(state) => state.expect("it may not start empty"),
@@ -137,8 +137,11 @@ impl World {
         let has_jumped =
             self.earlier.iter().chain([&replicated.model]).any(|it| !it.jumps.is_empty());
         require(is_recent || has_jumped, "MaxAge", || format!("{} s", now - lost_at))?;
-        let has_all = saved.is_none_or(|it| state.line() == *line && state.point().revision >= it);
-        require(has_all, "TakesProduction", || format!("{} {:?}", state.line(), state.point()))?;
+        let has_all =
+            saved.is_none_or(|it| state.timeline() == *timeline && state.point().revision >= it);
+        require(has_all, "TakesProduction", || {
+            format!("{} {:?}", state.timeline(), state.point())
+        })?;
         drop(replicated);
         self.judge_keys(&state)?;
         self.count("automatic restore");
@@ -151,8 +154,9 @@ impl World {
         let state = state.map_err(|_| End::NothingToRestore)?;
         self.judge_keys(&state)?;
         let token = self.random.number();
-        let cluster_of = |line: LineId, point: Point| ClusterId(token ^ line.history ^ point.index);
-        let id = cluster_of(state.line(), state.point());
+        let cluster_of =
+            |timeline: TimelineId, point: Point| ClusterId(token ^ timeline.history ^ point.index);
+        let id = cluster_of(state.timeline(), state.point());
         let is_heir = !self.random.one_in(4);
         self.tell("restore by hand", format!("as heir: {is_heir}"));
         let location = self.bucket().calm();
@@ -163,19 +167,19 @@ impl World {
         let cluster = self.start(id, &state, bump);
         self.replace_production(cluster);
         self.is_unclear |= !is_heir;
-        self.named = self.is_unclear.then(|| self.production.line());
+        self.named = self.is_unclear.then(|| self.production.timeline());
         self.settle();
-        let lines = Lines::read(&location).expect("the bucket is calm");
-        let third = lines.refuse_second_cluster(Target::Newest, &cluster_of);
+        let timelines = Timelines::read(&location).expect("the bucket is calm");
+        let third = timelines.refuse_second_cluster(Target::Newest, &cluster_of);
         let third = third.and_then(|()| self.restore(Choice::Only, Target::Newest));
-        let joins = third.ok().is_none_or(|it| cluster_of(it.line(), it.point()) == id);
+        let joins = third.ok().is_none_or(|it| cluster_of(it.timeline(), it.point()) == id);
         require(joins, "OneCluster", || "the third member has another cluster id".to_owned())
     }
 
     fn replace_production(&mut self, heir: Cluster) {
         let lost = std::mem::replace(&mut self.production, heir);
         let mut replicated = lost.replicated();
-        let blank = Model::new(replicated.model.line, 0, Default::default(), Vec::new(), 0);
+        let blank = Model::new(replicated.model.timeline, 0, Default::default(), Vec::new(), 0);
         self.earlier.push(std::mem::replace(&mut replicated.model, blank));
         self.jumped = 0;
     }

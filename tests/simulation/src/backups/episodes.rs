@@ -232,7 +232,7 @@ impl World {
 
     /// Deletes or changes an object, mostly a new one, or deletes all. Then the uploader may get the time to notice.
     fn lose_object(&mut self) -> Verdict {
-        let folder = self.production.line().to_string();
+        let folder = self.production.timeline().to_string();
         let kind = ["full", "changes", "changes", "merged"][self.random.in_range(0..4)];
         let bucket = self.bucket().clone();
         let files = bucket.content().files(&folder).map(|it| it.0.to_owned()).collect::<Vec<_>>();

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use kvorum_backup::{Choice, Error, Fetched, LineId, Lines, Selection, Source, Target, fetch};
+use kvorum_backup::{
+    Choice, Error, Fetched, Selection, Source, Target, TimelineId, Timelines, fetch,
+};
 use kvorum_machine::InitialState;
 
 use super::episodes::DELAY_SECONDS_MAX;
@@ -61,12 +63,12 @@ impl World {
     }
 
     pub(super) fn own_folder(&self) -> Choice {
-        Choice::Named(self.production.line().to_string())
+        Choice::Named(self.production.timeline().to_string())
     }
 
     /// The choice that `undo` makes.
     pub(super) fn own_cluster(&self) -> Choice {
-        Choice::Named(self.production.line().cluster.to_string())
+        Choice::Named(self.production.timeline().cluster.to_string())
     }
 
     pub(super) fn restore(&self, cluster: Choice, target: Target) -> Result<Fetched, Error> {
@@ -80,18 +82,25 @@ impl World {
         self.count("checked state");
         let keys = Log::open(Some((state, 0))).keys();
         let expected =
-            self.with_model(state.line(), |it| it.states.get(&state.revision()).cloned())?;
+            self.with_model(state.timeline(), |it| it.states.get(&state.revision()).cloned())?;
         let is_exact = expected.is_some_and(|(expected, _)| expected == keys);
-        require(is_exact, "ExactKeys", || format!("{} at {:?}", state.line(), state.point()))?;
+        require(is_exact, "ExactKeys", || format!("{} at {:?}", state.timeline(), state.point()))?;
         let leases: BTreeSet<i64> = state.leases().iter().map(|it| it.id.0).chain([0]).collect();
         let has_leases = keys.values().all(|(_, lease)| leases.contains(lease));
         require(has_leases, "ExactKeys", || format!("a lease is missing at {:?}", state.point()))
     }
 
-    fn with_model<T>(&self, line: LineId, read: impl FnOnce(&Model) -> T) -> Result<T, End> {
+    fn with_model<T>(
+        &self,
+        timeline: TimelineId,
+        read: impl FnOnce(&Model) -> T,
+    ) -> Result<T, End> {
         let replicated = self.production.replicated();
-        let model = self.earlier.iter().chain([&replicated.model]).find(|it| it.line == line);
-        model.map(read).ok_or_else(|| End::Wrong(format!("TakesProduction: {line} is a test copy")))
+        let model =
+            self.earlier.iter().chain([&replicated.model]).find(|it| it.timeline == timeline);
+        model
+            .map(read)
+            .ok_or_else(|| End::Wrong(format!("TakesProduction: {timeline} is a test copy")))
     }
 
     /// A time gives the revision of `get --at`, the true one if a wrong clock has misled that, or an error.
@@ -103,7 +112,7 @@ impl World {
             self.count("refused time");
             return Ok(());
         };
-        self.count(if state.line() == self.production.line() {
+        self.count(if state.timeline() == self.production.timeline() {
             "restored time"
         } else {
             "time of an ancestor"
@@ -112,7 +121,7 @@ impl World {
         let now = self.time.now();
         let oldest = now - self.production.flags.retention.window.as_secs();
         let revision = state.revision();
-        let (is_right, expected) = self.with_model(state.line(), |model| {
+        let (is_right, expected) = self.with_model(state.timeline(), |model| {
             let expected = model.revision_at(seconds, now);
             let near = model.revisions_near(seconds, SKEW_SECONDS_MAX);
             let is_held =
@@ -132,7 +141,7 @@ impl World {
         require(is_right, "ExactTime", || {
             format!(
                 "{seconds} gives revision {revision} of {}, and there it is {expected:?}",
-                state.line()
+                state.timeline()
             )
         })
     }
@@ -145,11 +154,11 @@ impl World {
         };
         let is_own = self.production.replicated().model.states.first_key_value().map(|it| *it.0)
             < Some(revision);
-        let is_right =
-            state.revision() == revision && (!is_own || state.line() == self.production.line());
+        let is_right = state.revision() == revision
+            && (!is_own || state.timeline() == self.production.timeline());
         require(is_right, "ExactRevision", || format!("{revision}: {:?}", state.point()))?;
         if let Some(target) = state.fixed_target() {
-            let again = self.restore(Choice::Named(state.line().to_string()), target);
+            let again = self.restore(Choice::Named(state.timeline().to_string()), target);
             let is_same = again.ok().is_none_or(|it| it.point() == state.point());
             require(is_same, "ExactRevision", || format!("{target:?} is not {:?}", state.point()))?;
         }
@@ -212,8 +221,9 @@ impl World {
             return Ok(());
         }
         self.count("promised day");
-        let lines = Lines::read(&self.bucket().calm());
-        let spans = lines.and_then(|lines| Ok(lines.choose(&self.own_folder())?.spans()));
+        let timelines = Timelines::read(&self.bucket().calm());
+        let spans =
+            timelines.and_then(|timelines| Ok(timelines.choose(&self.own_folder())?.spans()));
         let revisions = spans.iter().flatten().map(|span| span.first.to.revision.max(first));
         let mut revisions = revisions.filter(|revision| *revision <= last);
         let is_kept =
@@ -225,7 +235,7 @@ impl World {
 
     /// The newest state can be restored if intact objects lead to it.
     fn judge_paths(&mut self) -> Verdict {
-        let folder = self.production.line().to_string();
+        let folder = self.production.timeline().to_string();
         let content = self.bucket().content();
         let mut newest = None;
         let mut links = Vec::new();
@@ -263,7 +273,7 @@ impl World {
 
     /// No member calls the backups fresher than the last write that has arrived.
     fn judge_ages(&mut self) -> Verdict {
-        let folder = self.production.line().to_string();
+        let folder = self.production.timeline().to_string();
         let Some(written_at) = self.bucket().content().written_at.get(&folder).copied() else {
             return Ok(());
         };

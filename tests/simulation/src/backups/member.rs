@@ -128,7 +128,7 @@ impl Member {
 
 impl Source for MemberSource {
     fn cluster(&self) -> ClusterId {
-        self.replicated.lock().model.line.cluster
+        self.replicated.lock().model.timeline.cluster
     }
 
     fn generation(&self) -> Option<u64> {

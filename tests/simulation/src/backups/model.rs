@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
-use kvorum_backup::{Event, LineId};
+use kvorum_backup::{Event, TimelineId};
 use kvorum_catalog::{Marks, TimeError, revision_at};
 use kvorum_mvcc::TimeMark;
 
@@ -17,7 +17,7 @@ pub(super) const SKEW_SECONDS_MAX: u64 = 20;
 pub(super) type Keys = BTreeMap<Bytes, (Bytes, i64)>;
 
 pub(super) struct Model {
-    pub(super) line: LineId,
+    pub(super) timeline: TimelineId,
     /// The keys at each revision, and the true time at which it was made.
     pub(super) states: BTreeMap<i64, (Keys, u64)>,
     marks: Vec<TimeMark>,
@@ -44,14 +44,14 @@ pub(super) struct Claims {
 
 impl Model {
     pub(super) fn new(
-        line: LineId,
+        timeline: TimelineId,
         revision: i64,
         keys: Keys,
         marks: Vec<TimeMark>,
         now: u64,
     ) -> Model {
         Model {
-            line,
+            timeline,
             states: BTreeMap::from([(revision, (keys, now))]),
             marks,
             clock: vec![(now, revision)],

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvorum_backup::{Identities, LineId, Recipients, Retention};
+use kvorum_backup::{Identities, Recipients, Retention, TimelineId};
 use kvorum_machine::InitialState;
 use kvorum_random::Random;
 use kvorum_types::ClusterId;
@@ -56,7 +56,7 @@ pub(super) struct World {
     /// The ids of all test copies.
     pub(super) copies: Vec<ClusterId>,
     /// The value of `--backup-cluster`.
-    pub(super) named: Option<LineId>,
+    pub(super) named: Option<TimelineId>,
     /// The index in [`KEYS`] of the recipient, and all secret keys.
     pub(super) recipient: Option<usize>,
     pub(super) identities: Identities,

@@ -7,14 +7,14 @@ use kvorum_machine::RestoredFrom;
 
 use crate::error::Error;
 use crate::location::Location;
-use crate::name::{Dated, Kind, LineId, Object, Point};
+use crate::name::{Dated, Kind, Object, Point, TimelineId};
 use crate::note::Note;
 
 /// The folder of one cluster, as it was listed.
 #[derive(Clone, Debug, Default)]
-pub struct Line {
+pub struct Timeline {
     /// Its name.
-    pub id: LineId,
+    pub id: TimelineId,
     /// The objects that are not known to be damaged, by ascending index of the state that they continue.
     objects: Vec<Object>,
     damaged: Vec<Object>,
@@ -42,16 +42,16 @@ impl Span {
     }
 }
 
-impl Line {
-    /// Lists one folder. A missing one is an empty line.
-    pub(crate) fn read(location: &Location, id: LineId) -> Result<Line, Error> {
+impl Timeline {
+    /// Lists one folder. A missing one is an empty timeline.
+    pub(crate) fn read(location: &Location, id: TimelineId) -> Result<Timeline, Error> {
         let listed = location.store().list(&id.to_string())?;
         let objects = listed.iter().filter_map(|(file, bytes)| Object::parse(id, file, *bytes));
         let notes = listed.iter().filter_map(|(file, _)| Note::parse(id, file));
-        Ok(Line::new(id, objects.collect(), notes.collect()))
+        Ok(Timeline::new(id, objects.collect(), notes.collect()))
     }
 
-    pub(crate) fn new(id: LineId, mut objects: Vec<Object>, notes: Vec<Note>) -> Line {
+    pub(crate) fn new(id: TimelineId, mut objects: Vec<Object>, notes: Vec<Note>) -> Timeline {
         objects.sort_by_key(|it| (it.from.index, it.end().order()));
         let noted: Vec<&Object> = notes
             .iter()
@@ -59,21 +59,21 @@ impl Line {
             .collect();
         let is_damaged = |it: &Object| it.bytes == 0 || noted.iter().any(|other| other.is(it));
         let (damaged, objects) = objects.into_iter().partition(is_damaged);
-        Line { id, objects, damaged, notes }
+        Timeline { id, objects, damaged, notes }
     }
 
-    /// This line after uploads and deletions.
-    pub(crate) fn changed(&self, added: &[Object], deleted: &[Object]) -> Line {
+    /// This timeline after uploads and deletions.
+    pub(crate) fn changed(&self, added: &[Object], deleted: &[Object]) -> Timeline {
         let all = self.objects.iter().chain(&self.damaged).chain(added);
         let left = all.filter(|it| !deleted.contains(it));
-        Line::new(self.id, left.copied().collect(), self.notes.clone())
+        Timeline::new(self.id, left.copied().collect(), self.notes.clone())
     }
 
-    /// This line as a restore sees it, which tries every object: one may have been repaired.
-    pub(crate) fn with_damaged(&self) -> Line {
+    /// This timeline as a restore sees it, which tries every object: one may have been repaired.
+    pub(crate) fn with_damaged(&self) -> Timeline {
         let objects = self.objects.iter().chain(&self.damaged).copied();
         let notes = self.notes.iter().filter(|note| !matches!(note, Note::Damaged(_)));
-        Line::new(self.id, objects.collect(), notes.copied().collect())
+        Timeline::new(self.id, objects.collect(), notes.copied().collect())
     }
 
     pub(crate) fn objects(&self) -> &[Object] {
@@ -113,8 +113,8 @@ impl Line {
         })
     }
 
-    /// The lines that it has replaced, and that were pruned.
-    pub(crate) fn pruned(&self) -> impl Iterator<Item = LineId> {
+    /// The timelines that it has replaced, and that were pruned.
+    pub(crate) fn pruned(&self) -> impl Iterator<Item = TimelineId> {
         self.notes.iter().filter_map(|it| if let Note::Pruned(id) = it { Some(*id) } else { None })
     }
 
@@ -202,8 +202,8 @@ pub(crate) mod tests {
     use crate::name::Stamp;
     use crate::name::tests::{changes, full, object};
 
-    pub(crate) fn line(objects: &[Object]) -> Line {
-        Line::new(LineId::default(), objects.to_vec(), Vec::new())
+    pub(crate) fn timeline(objects: &[Object]) -> Timeline {
+        Timeline::new(TimelineId::default(), objects.to_vec(), Vec::new())
     }
 
     /// A note that the cluster still had the state at an index.
@@ -228,9 +228,12 @@ pub(crate) mod tests {
             later(30, 40),
             later(40, 50),
         ];
-        assert_eq!(line(&all).spans().iter().map(indexes).collect::<Vec<_>>(), [[10, 30, 40, 50]]);
-        assert_eq!(indexes(&line(&all).span_from(&full(20))), [20, 30, 40, 50]);
-        assert_eq!(indexes(&line(&all).span_from(&full(35))), [35, 40, 50]);
+        assert_eq!(
+            timeline(&all).spans().iter().map(indexes).collect::<Vec<_>>(),
+            [[10, 30, 40, 50]]
+        );
+        assert_eq!(indexes(&timeline(&all).span_from(&full(20))), [20, 30, 40, 50]);
+        assert_eq!(indexes(&timeline(&all).span_from(&full(35))), [35, 40, 50]);
     }
 
     #[test]
@@ -239,7 +242,7 @@ pub(crate) mod tests {
         let other =
             Object { from: Point { index: 20, revision: 22 }, generation: 2, ..changes(20, 30) };
         for next in [changes(20, 30), other] {
-            assert_eq!(indexes(&line(&[full(10), later, next]).spans()[0]), [10, 20]);
+            assert_eq!(indexes(&timeline(&[full(10), later, next]).spans()[0]), [10, 20]);
         }
     }
 
@@ -247,9 +250,9 @@ pub(crate) mod tests {
     fn a_span_ends_at_a_damaged_object_and_lasts_while_its_cluster_is_idle() {
         let objects = vec![full(10), changes(10, 20), changes(20, 30)];
         let notes = vec![seen(20, 25), Note::damaged(&changes(20, 30))];
-        let line = Line::new(LineId::default(), objects, notes);
-        assert_eq!(line.spans()[0].end.stamp.seconds, 25);
-        assert_eq!(line.end(), Some(changes(20, 30).end()));
-        assert_eq!(indexes(&line.with_damaged().spans()[0]), [10, 20, 30]);
+        let timeline = Timeline::new(TimelineId::default(), objects, notes);
+        assert_eq!(timeline.spans()[0].end.stamp.seconds, 25);
+        assert_eq!(timeline.end(), Some(changes(20, 30).end()));
+        assert_eq!(indexes(&timeline.with_damaged().spans()[0]), [10, 20, 30]);
     }
 }
