@@ -1,12 +1,11 @@
 //! The restore that a cluster makes by itself, when all its members are empty. In doubt it fails, and the caller waits.
 
-use std::path::Path;
 use std::time::Duration;
 
 use kvorum_types::ClusterId;
 
 use crate::error::Error;
-use crate::fetch::{Fetched, Selection, fetch};
+use crate::fetch::{Fetched, Progress, Selection, fetch};
 use crate::keys::Identities;
 use crate::lineage::{Choice, Timelines};
 use crate::location::Location;
@@ -43,9 +42,8 @@ impl AutomaticRestore {
     pub fn run(
         &self,
         location: &Location,
-        dir: &Path,
         now: u64,
-        progress: &dyn Fn(u64, u64),
+        progress: Progress,
     ) -> Result<Option<(Fetched, u64)>, Error> {
         // Names are enough for most refusals, and the caller asks again every few seconds.
         let timelines = Timelines::read(location)?;
@@ -58,8 +56,9 @@ impl AutomaticRestore {
             target: Target::Newest,
             identities: self.identities.clone(),
             now,
+            drops_history: true,
         };
-        let mut state = fetch(location, &selection, dir, progress).map_err(with_advice)?;
+        let mut state = fetch(location, &selection, progress).map_err(with_advice)?;
         let lead = self.highest_revision(&timelines, &timeline) - state.point().revision;
         let bump = BUMP_REVISION + lead.max(0).unsigned_abs();
         state.replaced = vec![timeline];

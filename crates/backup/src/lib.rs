@@ -46,7 +46,7 @@ mod upload;
 
 pub use automatic::{AutomaticRestore, BUMP_REVISION};
 pub use error::Error;
-pub use fetch::{Fetched, Selection, fetch, fetch_span};
+pub use fetch::{Fetched, Progress, Selection, fetch, fetch_span};
 pub use health::Health;
 pub use hold::{FreeSpace, Hold, Holding};
 pub use keys::{Identities, Recipients};

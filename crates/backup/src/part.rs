@@ -16,7 +16,7 @@ use sha2::{Digest, Sha256};
 use crate::error::Error;
 use crate::keys::{Identities, Recipients};
 use crate::location::Location;
-use crate::name::Object;
+use crate::name::{Object, Point};
 
 const MAGIC: &[u8; 8] = b"kvorumlp";
 const FORMAT_VERSION: u32 = 1;
@@ -41,6 +41,13 @@ pub(crate) struct Header {
     pub(crate) seconds: u64,
     #[prost(bool, tag = "7")]
     is_encrypted: bool,
+}
+
+impl Header {
+    /// The state at the end of the part.
+    pub(crate) fn point(&self) -> Point {
+        Point { index: self.index, revision: self.revision }
+    }
 }
 
 /// Writes the only part of an object. `body` writes the plain bytes.
@@ -82,7 +89,7 @@ pub(crate) fn write(
 
 /// Reads an object back, and checks every digest.
 pub(crate) fn verify(location: &Location, object: &Object) -> Result<(), Error> {
-    Parts::new(object, location.reader(object, &|_| {})).verify()
+    Parts::new(object, location.reader(object, |_| {})).verify()
 }
 
 pub(crate) fn write_frame(output: &mut (impl Write + ?Sized), bytes: &[u8]) -> io::Result<()> {
@@ -167,20 +174,9 @@ impl<R: Read> Parts<R> {
         identities: &Identities,
         read: impl FnOnce(&mut dyn Read) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let name = self.object.to_string();
-        let mut body = Body(self);
-        let decompress = |input: &mut dyn Read| read(&mut zstd::Decoder::new(input)?);
-        let result = if header.is_encrypted {
-            let keys = identities.keys.iter().map(|it| &**it as _);
-            match age::Decryptor::new(&mut body).and_then(|it| it.decrypt(keys)) {
-                Ok(mut plain) => decompress(&mut plain),
-                Err(age::DecryptError::NoMatchingKeys) => Err(Error::WrongKey(name)),
-                Err(age::DecryptError::Io(error)) => Err(error.into()),
-                Err(error) => Err(Error::Damaged { name, what: error.to_string() }),
-            }
-        } else {
-            decompress(&mut body)
-        };
+        let object = self.object;
+        let plain = plain_body(Body(self), &object, header, identities);
+        let result = plain.and_then(|mut plain| read(&mut plain));
         // Damage may look like anything else, such as a wrong key.
         match result {
             Err(Error::Request(_) | Error::Refused(_) | Error::Gone(_) | Error::Cancelled) => {}
@@ -214,8 +210,28 @@ impl<R: Read> Parts<R> {
     }
 }
 
-/// The frames of a body, as one stream.
-struct Body<'a, R>(&'a mut Parts<R>);
+/// Decrypts and decompresses the body of a part. The bytes count only once [`Parts::finish`] has checked the digest.
+pub(crate) fn plain_body<'a>(
+    body: impl Read + 'a,
+    object: &Object,
+    header: &Header,
+    identities: &Identities,
+) -> Result<Box<dyn Read + 'a>, Error> {
+    if !header.is_encrypted {
+        return Ok(Box::new(zstd::Decoder::new(body)?));
+    }
+    let name = object.to_string();
+    let keys = identities.keys.iter().map(|it| &**it as _);
+    match age::Decryptor::new(body).and_then(|it| it.decrypt(keys)) {
+        Ok(compressed) => Ok(Box::new(zstd::Decoder::new(compressed)?)),
+        Err(age::DecryptError::NoMatchingKeys) => Err(Error::WrongKey(name)),
+        Err(age::DecryptError::Io(error)) => Err(error.into()),
+        Err(error) => Err(Error::Damaged { name, what: error.to_string() }),
+    }
+}
+
+/// The frames of the current part's body, as one stream.
+pub(crate) struct Body<'a, R>(pub(crate) &'a mut Parts<R>);
 
 impl<R: Read> Read for Body<'_, R> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {

@@ -54,7 +54,7 @@ pub(crate) struct Plan {
 
 impl Target {
     /// True if a state is not after the target.
-    fn includes(self, state: Dated) -> bool {
+    pub(crate) fn includes(self, state: Dated) -> bool {
         match self {
             Target::Newest => true,
             Target::Time(seconds) => state.stamp.seconds <= seconds,

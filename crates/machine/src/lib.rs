@@ -71,10 +71,11 @@ pub use auth::OWN_REVISION;
 pub use auth_reader::{AuthListener, AuthReader};
 pub use checkpoint::{
     Backup, BackupBase, BackupChain, BackupCheck, BackupDigest, BackupError, BackupFile,
-    BackupLabel, BackupSummary, BaseError, Bootstrap, Checkpoint, CheckpointError, CheckpointInfo,
-    CheckpointReader, CheckpointReceiver, CheckpointStep, CheckpointWriter, Checkpoints,
-    EmptyState, ForeignBackup, HeaderError, IncrementError, InitialBlocks, InitialLease,
-    InitialState, NamedBase, PendingCheckpoint, Progress, RESTORED_AT, SnapshotBase, bootstrap,
+    BackupHead, BackupLabel, BackupStream, BackupSummary, BaseError, Bootstrap, Checkpoint,
+    CheckpointError, CheckpointInfo, CheckpointReader, CheckpointReceiver, CheckpointStep,
+    CheckpointWriter, Checkpoints, EmptyState, ForeignBackup, HeaderError, IncrementError,
+    InitialBlocks, InitialLease, InitialState, NamedBase, PendingCheckpoint, Progress, RESTORED_AT,
+    SnapshotBase, bootstrap,
 };
 pub use command::{BATCH_FORMAT_VERSION, COMMAND_FORMAT_VERSION};
 pub use command_error::CommandError;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use kvorum_auth::AuthState;
 use kvorum_lease::LeaseView;
 use kvorum_mvcc::View;
-use kvorum_types::{MemberId, Position};
+use kvorum_types::{ClusterId, MemberId, Position};
 
 use crate::leadership::Leadership;
 use crate::quota::Quotas;
@@ -65,7 +65,12 @@ impl Pin {
         State::decode(&self.state).map(|state| state.leaderships.0).unwrap_or_default()
     }
 
-    /// The state in a backup location from which the cluster was restored.
+    /// The histories that this one continues by a restore or a force, its parent first. `own` is the id of this cluster.
+    pub fn ancestors(&self, own: ClusterId) -> Vec<RestoredFrom> {
+        State::decode(&self.state).map(|state| state.ancestors(own)).unwrap_or_default()
+    }
+
+    /// The state from which the cluster was restored.
     pub fn restored_from(&self) -> Option<RestoredFrom> {
         State::decode(&self.state).ok()?.restored_from
     }

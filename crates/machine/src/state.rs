@@ -26,6 +26,9 @@ const FORMAT_VERSION_WITHOUT_CLUSTER_VERSION: u32 = 1;
 /// can read the state.
 const FORMAT_VERSION: u32 = 2;
 
+/// The most ancestors that a state remembers. Each restore and each force adds one.
+const ANCESTORS_MAX: usize = 64;
+
 /// The metadata at one log position.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct State {
@@ -55,8 +58,11 @@ pub(crate) struct State {
     /// A random number that the first member drew when it announced itself; 0 if the cluster has none. It tells clusters
     /// apart that were bootstrapped with the same settings, and so have the same id.
     pub(crate) history: u64,
-    /// The state in a backup location from which the cluster was restored.
+    /// The state from which the cluster was restored.
     pub(crate) restored_from: Option<RestoredFrom>,
+    /// The histories that this one continues, its parent first. A force keeps the cluster id, which the state does not know,
+    /// so the id 0 stands for that of the child. Empty after version 0.4.0 has written the state.
+    ancestors: Vec<RestoredFrom>,
     pub(crate) leaderships: Leaderships,
     /// The members that `--force-new-cluster` has removed.
     pub(crate) removed_by_force: Arc<BTreeSet<MemberId>>,
@@ -115,6 +121,9 @@ impl State {
     /// Gives the history a new number, because the entry at `position` may follow others than before: those that the
     /// member `kept` had. That entry removes all other members.
     pub(crate) fn branch_history(&mut self, position: Position, kept: MemberId) {
+        let index = position.index.saturating_sub(1);
+        let parent = RestoredFrom { cluster: ClusterId::default(), history: self.history, index };
+        self.set_ancestors([parent].into_iter().chain(self.ancestors(ClusterId::default())));
         let mut hash = Sha256::new();
         for number in [self.history, position.term, position.index, kept.0] {
             hash.update(number.to_le_bytes());
@@ -127,6 +136,24 @@ impl State {
             Arc::make_mut(&mut self.removed_by_force).extend(others.filter(|id| *id != kept));
         }
         self.touch();
+    }
+
+    /// The histories that this one continues by a restore or a force, its parent first. `own` is the id of this cluster.
+    pub(crate) fn ancestors(&self, own: ClusterId) -> Vec<RestoredFrom> {
+        let known =
+            if self.ancestors.is_empty() { self.restored_from.as_slice() } else { &self.ancestors };
+        let mut cluster = own;
+        let with_id = |ancestor: &RestoredFrom| {
+            if ancestor.cluster != ClusterId::default() {
+                cluster = ancestor.cluster;
+            }
+            RestoredFrom { cluster, ..*ancestor }
+        };
+        known.iter().map(with_id).collect()
+    }
+
+    pub(crate) fn set_ancestors(&mut self, ancestors: impl Iterator<Item = RestoredFrom>) {
+        self.ancestors = ancestors.take(ANCESTORS_MAX).collect();
     }
 
     pub(crate) fn metadata(&mut self) -> Metadata {
@@ -172,12 +199,8 @@ impl State {
             cluster_version: encoded.level,
             first_version: encoded.first_version.into(),
             history: encoded.history,
-            restored_from: match encoded.restored_from.as_slice() {
-                &[cluster, history, index] => {
-                    Some(RestoredFrom { cluster: ClusterId(cluster), history, index })
-                }
-                _ => None,
-            },
+            restored_from: decode_states(&encoded.restored_from).pop(),
+            ancestors: decode_states(&encoded.ancestors),
             leaderships: Leaderships::decode(&encoded.leaderships),
             removed_by_force: Arc::new(
                 encoded.removed_by_force.into_iter().map(MemberId).collect(),
@@ -207,16 +230,27 @@ impl State {
             first_version: self.first_version.as_ref().to_owned(),
             lease_floor: self.lease_floor,
             history: self.history,
-            restored_from: self
-                .restored_from
-                .iter()
-                .flat_map(|it| [it.cluster.0, it.history, it.index])
-                .collect(),
+            restored_from: encode_states(self.restored_from.as_slice()),
+            ancestors: encode_states(&self.ancestors),
             leaderships: self.leaderships.encode(),
             removed_by_force: self.removed_by_force.iter().map(|id| id.0).collect(),
             second: 0,
         }
     }
+}
+
+/// The cluster id, the history and the index of each state, one after the other.
+fn encode_states(states: &[RestoredFrom]) -> Vec<u64> {
+    states.iter().flat_map(|it| [it.cluster.0, it.history, it.index]).collect()
+}
+
+fn decode_states(numbers: &[u64]) -> Vec<RestoredFrom> {
+    let decode = |&[cluster, history, index]: &[u64; 3]| RestoredFrom {
+        cluster: ClusterId(cluster),
+        history,
+        index,
+    };
+    numbers.as_chunks().0.iter().map(decode).collect()
 }
 
 impl Metadata {
@@ -271,6 +305,8 @@ struct EncodedState {
     leaderships: Vec<u64>,
     #[prost(fixed64, repeated, tag = "23")]
     removed_by_force: Vec<u64>,
+    #[prost(fixed64, repeated, tag = "26")]
+    ancestors: Vec<u64>,
 }
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]

@@ -1,15 +1,47 @@
-//! The ids and the errors that all restores and conversions have in common.
+//! The ids, the errors and the progress lines that all restores and conversions have in common.
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use kvorum_consensus::{Bootstrap, BootstrapError};
 use kvorum_disk::is_out_of_space;
 use kvorum_etcd_data::DataError;
 use kvorum_machine::InitialState;
 use kvorum_wal::OpenError;
+use parking_lot::Mutex;
 
 use crate::config::{MemberConfig, identity};
+
+/// The time between two lines about the progress of a restore.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Throttles the progress lines of a restore. A short restore has none.
+pub(crate) struct ProgressLines {
+    last_at: Mutex<Instant>,
+}
+
+impl ProgressLines {
+    pub(crate) fn start() -> ProgressLines {
+        ProgressLines { last_at: Mutex::new(Instant::now()) }
+    }
+
+    /// True if a line is due. The next one is then due after another interval.
+    pub(crate) fn take_turn(&self) -> bool {
+        let mut last_at = self.last_at.lock();
+        let is_due = last_at.elapsed() >= PROGRESS_INTERVAL;
+        if is_due {
+            *last_at = Instant::now();
+        }
+        is_due
+    }
+}
+
+/// A text such as `120 of 480 MiB (25%)`.
+pub(crate) fn describe_progress(done_bytes: u64, all_bytes: u64) -> String {
+    let percent = done_bytes.saturating_mul(100).checked_div(all_bytes).unwrap_or(0);
+    format!("{} of {} MiB ({percent}%)", done_bytes >> 20, all_bytes >> 20)
+}
 
 /// The reason why no member was made from a backup, or from the data of an etcd.
 #[derive(Debug, thiserror::Error)]

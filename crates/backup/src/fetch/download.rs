@@ -1,13 +1,9 @@
-//! Downloads a full backup and the changes after it, and goes around objects that cannot be used.
+//! Chooses the objects for the first pass of a restore, and goes around those that cannot be used.
 
-use std::cell::Cell;
-use std::io::{self, BufWriter};
-use std::path::Path;
+use std::io::Read;
 
-use kvorum_disk::{Disk, OpenMode, RealDisk};
-use kvorum_machine::{BackupCheck, BackupFile};
-
-use super::replay::Replay;
+use super::meter::Meter;
+use super::replay::{Goal, Replay};
 use crate::error::Error;
 use crate::keys::Identities;
 use crate::location::Location;
@@ -17,37 +13,18 @@ use crate::plan::Plan;
 use crate::timeline::{Span, Timeline};
 
 pub(super) struct Download<'a> {
-    location: &'a Location,
-    identities: &'a Identities,
-    dir: &'a Path,
-    progress: &'a dyn Fn(u64, u64),
-    arrived_bytes: Cell<u64>,
-    total_bytes: u64,
+    pub(super) location: &'a Location,
+    pub(super) identities: &'a Identities,
+    pub(super) meter: &'a Meter,
+    pub(super) goal: Goal,
     /// The objects that could not be used, in the order in which they were tried.
-    failures: Vec<(Object, Error)>,
+    pub(super) failures: Vec<(Object, Error)>,
 }
 
-impl<'a> Download<'a> {
-    pub(super) fn new(
-        location: &'a Location,
-        identities: &'a Identities,
-        dir: &'a Path,
-        progress: &'a dyn Fn(u64, u64),
-    ) -> Download<'a> {
-        Download {
-            location,
-            identities,
-            dir,
-            progress,
-            arrived_bytes: Cell::new(0),
-            total_bytes: 0,
-            failures: Vec::new(),
-        }
-    }
-
+impl Download<'_> {
     /// Reads every object of a span, and fails with the first error.
     pub(super) fn whole_span(&mut self, span: &Span) -> Result<Replay, Error> {
-        self.total_bytes = span.bytes();
+        self.meter.begin_first_pass(span.bytes());
         let mut replay = self.full(&span.first)?;
         span.changes.iter().try_for_each(|object| self.changes(&mut replay, object))?;
         Ok(replay)
@@ -59,7 +36,7 @@ impl<'a> Download<'a> {
             let span = timeline.span_from(full);
             let planned = span.changes.iter().take_while(|it| it.from.index < plan.last_index);
             let planned_bytes: u64 = planned.map(|it| it.bytes).sum();
-            self.total_bytes = self.arrived_bytes.get() + full.bytes + planned_bytes;
+            self.meter.begin_first_pass(full.bytes + planned_bytes);
             match self.full(full) {
                 Ok(replay) => return self.follow(replay, timeline.clone(), plan),
                 // Older objects lead to changes that are encrypted as this one is.
@@ -125,34 +102,18 @@ impl<'a> Download<'a> {
     }
 
     fn full(&self, object: &Object) -> Result<Replay, Error> {
-        // The file loses its name before it gets any content, so that a kill leaves no copy of the data.
-        let named = tempfile::Builder::new().prefix(".kvorum-fetch-").tempfile_in(self.dir)?;
-        let reader = RealDisk::new().open(named.path(), OpenMode::Read)?;
-        let file = named.into_file();
-        let count = |bytes| self.count(bytes);
-        let mut parts = Parts::new(object, self.location.reader(object, &count));
-        while let Some(header) = parts.next()? {
-            parts.read_body(&header, self.identities, |body| {
-                let mut output = BufWriter::with_capacity(1 << 20, &file);
-                io::copy(body, &mut output)?;
-                Ok(output.into_inner().map_err(io::IntoInnerError::into_error)?)
-            })?;
-        }
-        // The digest of the part has covered it.
-        let full = BackupFile::verify_open(reader, object.file().as_ref(), BackupCheck::NoDigest);
-        let damaged = |what| Error::Damaged { name: object.to_string(), what };
-        let full = full.map_err(|error| damaged(error.to_string()))?;
-        Ok(Replay::after(object, full, tempfile::tempfile_in(self.dir)?))
+        let mut parts = self.parts(object);
+        let header = parts.next()?.expect("an object has a first part, or is damaged");
+        let read = |body: &mut dyn Read| Replay::of_full(object, body, self.goal);
+        let replay = parts.read_body(&header, self.identities, read)?;
+        parts.verify().map(|()| replay)
     }
 
     fn changes(&self, replay: &mut Replay, object: &Object) -> Result<(), Error> {
-        let count = |bytes| self.count(bytes);
-        let parts = Parts::new(object, self.location.reader(object, &count));
-        replay.read(object, parts, self.identities)
+        replay.read(object, self.parts(object), self.identities)
     }
 
-    fn count(&self, bytes: u64) {
-        self.arrived_bytes.update(|before| before + bytes);
-        (self.progress)(self.arrived_bytes.get(), self.total_bytes.max(self.arrived_bytes.get()));
+    fn parts(&self, object: &Object) -> Parts<impl Read> {
+        Parts::new(object, self.location.reader(object, |bytes| self.meter.count(bytes)))
     }
 }

@@ -1,7 +1,6 @@
 //! A state that was read from a location.
 
-use std::io::{BufReader, Read, Seek};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use kvorum_auth::AuthState;
@@ -10,34 +9,34 @@ use kvorum_machine::{CheckpointError, InitialBlocks, InitialLease, InitialState,
 use kvorum_mvcc::TimeMark;
 use kvorum_types::{ClusterId, LeaseId};
 
+use super::meter::Meter;
 use super::replay::State;
+use super::second_pass::SecondPass;
+use super::survivors::Survivors;
 use crate::error::Error;
+use crate::keys::Identities;
 use crate::location::Location;
 use crate::name::{Point, TimelineId};
 use crate::note::Note;
-use crate::part::read_frame;
 use crate::plan::Target;
 use crate::timeline::Timeline;
 
 /// The number of revisions that an heir without backups is taken to have made.
 const LOST_HEIR_REVISIONS: i64 = 100_000_000;
 
-/// A verified state. Its files are gone when it is dropped, also after a crash.
+/// A verified state. Its keys stay in the location, and are downloaded again at each call of [`InitialState::blocks`].
 pub struct Fetched {
-    url: PathBuf,
-    state: State,
-    pub(super) seconds: u64,
+    pub(super) location: Location,
+    pub(super) identities: Identities,
+    pub(super) meter: Meter,
+    pub(super) state: State,
+    pub(super) survivors: Survivors,
     pub(super) detours: Vec<Error>,
     /// The timelines that an heir replaces, as they were listed before the state was read.
     pub(crate) replaced: Vec<Timeline>,
 }
 
 impl Fetched {
-    pub(super) fn of(location: &Location, state: State) -> Fetched {
-        let url = location.url().into();
-        Fetched { url, seconds: state.seconds, state, detours: Vec::new(), replaced: Vec::new() }
-    }
-
     /// The cluster that had this state.
     pub fn timeline(&self) -> TimelineId {
         self.state.timeline
@@ -55,7 +54,7 @@ impl Fetched {
 
     /// The time of the state, in seconds since the Unix epoch.
     pub fn unix_seconds(&self) -> u64 {
-        self.seconds
+        self.state.seconds
     }
 
     /// The errors of the objects that could not be used, and were not needed.
@@ -92,7 +91,7 @@ impl Fetched {
 
 impl InitialState for Fetched {
     fn path(&self) -> &Path {
-        &self.url
+        self.location.url().as_ref()
     }
 
     fn revision(&self) -> i64 {
@@ -120,21 +119,16 @@ impl InitialState for Fetched {
         Some(self.state.timeline.at(self.state.at.index))
     }
 
+    fn earlier_ancestors(&self) -> Vec<RestoredFrom> {
+        self.state.ancestors.clone()
+    }
+
     fn time_marks(&self) -> Vec<TimeMark> {
         self.state.time_marks.clone()
     }
 
-    /// All iterators share one offset in the file, so only the last one may be used.
     fn blocks(&self) -> Result<InitialBlocks<'_>, CheckpointError> {
-        let State { full, spool, spool_bytes, last_blocks, .. } = &self.state;
-        let failed = |source| CheckpointError::Io { path: self.url.clone(), source };
-        let mut spool = BufReader::new(spool);
-        spool.rewind().map_err(failed)?;
-        let mut spool = spool.take(*spool_bytes);
-        let spooled = std::iter::from_fn(move || {
-            let block = (spool.limit() > 0).then(|| read_frame(&mut spool))?;
-            Some(block.inspect_err(|_| spool.set_limit(0)).map_err(failed))
-        });
-        Ok(Box::new(full.blocks()?.chain(spooled).chain(last_blocks.iter().cloned().map(Ok))))
+        let failed = |error: Error| CheckpointError::Initial(error.into());
+        Ok(Box::new(SecondPass::of(self).map(move |block| block.map_err(failed))))
     }
 }

@@ -1,26 +1,39 @@
-//! Reads one state from a location into unnamed temporary files. All of it is verified before any is used.
+//! Reads one state from a location, in two passes and without a temporary file.
+//!
+//! | pass | modules | result |
+//! |---|---|---|
+//! | first | `download`, `replay`, `survivors` | Every object is verified. Leases, users and the changes that survive compaction are known. |
+//! | second | `second_pass` | The caller gets the surviving changes, and writes them into the new store. |
+//!
+//! So a restore needs the disk space of the restored store, however long the history in the location is. The price is that it
+//! downloads the objects twice.
 //!
 //! An object that is damaged or gone ends a restore only if no other path leads to the state: an older full backup with its
 //! changes, or the sources of a merged object.
 
+mod body;
 mod download;
 mod fetched;
+mod meter;
 mod replay;
-
-use std::path::Path;
+mod second_pass;
+mod survivors;
 
 use kvorum_catalog::{TimeError, revision_at};
 
 use self::download::Download;
-use self::replay::Replay;
+use self::meter::Meter;
+use self::replay::{Goal, Replay};
 use crate::error::Error;
 use crate::keys::Identities;
 use crate::lineage::{Choice, Timelines};
 use crate::location::Location;
+use crate::name::Point;
 use crate::plan::{Plan, Target, is_past};
 use crate::timeline::{Span, Timeline};
 
 pub use self::fetched::Fetched;
+pub use self::meter::Progress;
 
 /// The number of listings. An uploader may merge or delete an object during a listing, or between that and the read.
 const ATTEMPTS_MAX: u32 = 3;
@@ -36,14 +49,15 @@ pub struct Selection {
     pub identities: Identities,
     /// The present, in seconds since the Unix epoch. Later times in the location are from a wrong clock.
     pub now: u64,
+    /// True if only the keys of the state are needed, as for `--mark-compacted`. The state is then compacted at its revision.
+    pub drops_history: bool,
 }
 
-/// Reads a state. Its files lie in `dir`. `progress` is told the bytes that have arrived, and those of all objects.
+/// Makes the first pass over a state.
 pub fn fetch(
     location: &Location,
     selection: &Selection,
-    dir: &Path,
-    progress: &dyn Fn(u64, u64),
+    progress: Progress,
 ) -> Result<Fetched, Error> {
     let mut attempts = 1..ATTEMPTS_MAX;
     let (timelines, timeline, plan) = loop {
@@ -57,32 +71,52 @@ pub fn fetch(
             found => break found?,
         }
     };
-    let mut download = Download::new(location, &selection.identities, dir, progress);
+    let certain = match selection.target {
+        Target::Time(_) => Target::Revision(plan.revision_before - 1),
+        target => target,
+    };
+    let goal = Goal { certain, drops_history: selection.drops_history };
+    let meter = Meter::new(progress);
+    let identities = &selection.identities;
+    let mut download = Download { location, identities, meter: &meter, goal, failures: Vec::new() };
     let mut replay = download.any_path(&timeline, &plan)?;
     if let Target::Index(index) = selection.target {
         replay.cut_after(index);
     }
     let revision = revision_of(&replay, &plan, selection)?;
     let time = if let Target::Time(seconds) = selection.target { Some(seconds) } else { None };
-    let mut fetched = Fetched::of(location, replay.state_at(revision, time)?);
-    fetched.seconds =
-        time.or_else(|| last_seen(&timeline, &fetched, selection.now)).unwrap_or(fetched.seconds);
-    fetched.detours = download.into_detours();
-    fetched.replaced =
-        timelines.replaced_by_restore(&selection.cluster).into_iter().cloned().collect();
-    Ok(fetched)
+    let (mut state, survivors) = replay.finish(revision, time)?;
+    let seen = || last_seen(&timeline, state.at, selection.now);
+    state.seconds = time.or_else(seen).unwrap_or(state.seconds);
+    let detours = download.into_detours();
+    let replaced = timelines.replaced_by_restore(&selection.cluster).into_iter().cloned().collect();
+    let location = location.clone();
+    let identities = identities.clone();
+    Ok(Fetched { location, identities, meter, state, survivors, detours, replaced })
 }
 
-/// Reads the state at the end of a span, from exactly its objects.
+/// Makes the first pass over the state at the end of a span, with exactly the objects of that span.
 pub fn fetch_span(
     location: &Location,
     identities: &Identities,
     span: &Span,
-    dir: &Path,
-    progress: &dyn Fn(u64, u64),
+    progress: Progress,
 ) -> Result<Fetched, Error> {
-    let replay = Download::new(location, identities, dir, progress).whole_span(span)?;
-    Ok(Fetched::of(location, replay.state_at(span.end.point.revision, None)?))
+    let goal = Goal { certain: Target::Newest, drops_history: false };
+    let meter = Meter::new(progress);
+    let mut download = Download { location, identities, meter: &meter, goal, failures: Vec::new() };
+    let (state, survivors) = download.whole_span(span)?.finish(span.end.point.revision, None)?;
+    let location = location.clone();
+    let identities = identities.clone();
+    Ok(Fetched {
+        location,
+        identities,
+        meter,
+        state,
+        survivors,
+        detours: Vec::new(),
+        replaced: Vec::new(),
+    })
 }
 
 fn revision_of(replay: &Replay, plan: &Plan, selection: &Selection) -> Result<i64, Error> {
@@ -116,7 +150,7 @@ fn revision_of(replay: &Replay, plan: &Plan, selection: &Selection) -> Result<i6
 }
 
 /// The last time at which the cluster is known to have had a state.
-fn last_seen(timeline: &Timeline, fetched: &Fetched, now: u64) -> Option<u64> {
-    let same = timeline.history().into_iter().filter(|it| it.point == fetched.point());
+fn last_seen(timeline: &Timeline, point: Point, now: u64) -> Option<u64> {
+    let same = timeline.history().into_iter().filter(|it| it.point == point);
     same.map(|it| it.stamp.seconds).rfind(|seconds| is_past(*seconds, now))
 }

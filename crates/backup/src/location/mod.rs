@@ -13,6 +13,8 @@ use bytes::Bytes;
 use crate::error::Error;
 use crate::name::TimelineId;
 
+pub(crate) use self::transfer::Reader;
+
 /// Named objects, each of which appears whole or not at all.
 ///
 /// A call fails with [`Error::Refused`] if it is not permitted, and with [`Error::Request`] if a retry may succeed.
@@ -69,6 +71,7 @@ pub trait Upload {
 }
 
 /// The place of the backups of one or more clusters.
+#[derive(Clone)]
 pub struct Location {
     url: String,
     store: Arc<dyn Store>,

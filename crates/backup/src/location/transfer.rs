@@ -16,14 +16,14 @@ const READ_RETRIES_MAX: usize = 3;
 
 impl Location {
     /// `count` is called with the size of each chunk that has arrived.
-    pub(crate) fn reader<'a>(&'a self, object: &Object, count: &'a dyn Fn(u64)) -> Reader<'a> {
+    pub(crate) fn reader<'a>(&'a self, object: &Object, count: impl Fn(u64) + 'a) -> Reader<'a> {
         Reader {
             store: self.store(),
             name: object.to_string(),
             offset: 0,
             bytes: object.bytes,
             chunk: Bytes::new(),
-            count,
+            count: Box::new(count),
         }
     }
 
@@ -46,7 +46,7 @@ pub(crate) struct Reader<'a> {
     offset: u64,
     bytes: u64,
     chunk: Bytes,
-    count: &'a dyn Fn(u64),
+    count: Box<dyn Fn(u64) + 'a>,
 }
 
 impl Reader<'_> {

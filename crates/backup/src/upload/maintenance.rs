@@ -157,7 +157,7 @@ impl Maintenance {
         let mut writer = location.writer(&merged.to_string(), &|_| {});
         for source in sources {
             let mut bytes = Vec::new();
-            let read = location.reader(source, &|_| {}).read_to_end(&mut bytes);
+            let read = location.reader(source, |_| {}).read_to_end(&mut bytes);
             let read =
                 read.map_err(Error::from).and_then(|_| Parts::new(source, &bytes[..]).verify());
             if let Err(error) = read {

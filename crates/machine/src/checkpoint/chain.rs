@@ -25,6 +25,7 @@ use super::metadata::{BackupDigest, BackupMetadata, NamedBase};
 use super::restore::{InitialBlocks, InitialLease, InitialState};
 use super::scanner::{Ending, Scanner};
 use crate::quota::Quotas;
+use crate::state::RestoredFrom;
 
 /// The header and the digest of a backup file. Nothing else of the file was read or verified.
 #[derive(Clone, Debug)]
@@ -125,6 +126,14 @@ impl InitialState for BackupChain {
 
     fn quotas(&self) -> Quotas {
         self.last.quotas()
+    }
+
+    fn restored_from(&self) -> Option<RestoredFrom> {
+        self.last.restored_from()
+    }
+
+    fn earlier_ancestors(&self) -> Vec<RestoredFrom> {
+        self.last.earlier_ancestors()
     }
 
     fn time_marks(&self) -> Vec<TimeMark> {

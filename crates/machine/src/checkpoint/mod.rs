@@ -41,6 +41,7 @@ mod reader;
 mod receiver;
 mod restore;
 mod scanner;
+mod stream;
 mod writer;
 
 pub use backup::{BackupCheck, BackupError, BackupFile, BackupSummary};
@@ -68,4 +69,5 @@ pub use restore::{
     Bootstrap, EmptyState, InitialBlocks, InitialLease, InitialState, RESTORED_AT, bootstrap,
 };
 pub(crate) use scanner::read_state;
+pub use stream::{BackupHead, BackupStream};
 pub use writer::{CheckpointStep, CheckpointWriter, PendingCheckpoint};

@@ -13,7 +13,7 @@ use kvorum_disk::Disk;
 use kvorum_lease::Table;
 use kvorum_mvcc::{Config, REVISION_MAX, Restore, Revisions, TimeMark};
 use kvorum_proto::entry::CommandKind;
-use kvorum_types::{LeaseId, Position};
+use kvorum_types::{ClusterId, LeaseId, Position};
 
 use super::backup::BackupFile;
 use super::encoding::Contents;
@@ -86,9 +86,14 @@ pub trait InitialState {
         Vec::new()
     }
 
-    /// The state in a backup location that this is.
+    /// The cluster that had this state. It becomes the parent of the new cluster. None if the backup does not name it.
     fn restored_from(&self) -> Option<RestoredFrom> {
         None
+    }
+
+    /// The ancestors of the cluster that had this state, its parent first.
+    fn earlier_ancestors(&self) -> Vec<RestoredFrom> {
+        Vec::new()
     }
 
     /// The times of the revisions.
@@ -173,6 +178,7 @@ fn initial_contents(
     state.membership = Some((RESTORED_AT, membership));
     state.members = members;
     state.restored_from = initial.restored_from();
+    state.set_ancestors(state.restored_from.into_iter().chain(initial.earlier_ancestors()));
     state.alarms = initial.alarms().into_iter().collect();
     let auth = initial.auth();
     let has_leases_or_users = !leases.view().is_empty() || !auth.is_untouched();
@@ -202,6 +208,12 @@ fn table_of(leases: &[InitialLease]) -> Table {
     table
 }
 
+pub(super) fn initial_leases(table: &Table) -> Vec<InitialLease> {
+    let view = table.view();
+    let leases = view.iter();
+    leases.map(|(id, it)| InitialLease { id, ttl: it.ttl, remaining: it.remaining }).collect()
+}
+
 impl BackupFile {
     /// Writes the initial state of a new cluster as the only checkpoint in a member's directory. Durable on return.
     pub fn bootstrap(
@@ -228,11 +240,7 @@ impl InitialState for BackupFile {
     }
 
     fn leases(&self) -> Vec<InitialLease> {
-        let view = self.leases.view();
-        let leases = view.iter();
-        leases
-            .map(|(id, lease)| InitialLease { id, ttl: lease.ttl, remaining: lease.remaining })
-            .collect()
+        initial_leases(&self.leases)
     }
 
     fn auth(&self) -> Arc<AuthState> {
@@ -241,6 +249,18 @@ impl InitialState for BackupFile {
 
     fn quotas(&self) -> Quotas {
         State::decode(&self.header.state).map(|state| state.quotas).unwrap_or_default()
+    }
+
+    fn restored_from(&self) -> Option<RestoredFrom> {
+        let cluster = BackupMetadata::decode(&self.header.state)?.cluster;
+        let history = State::decode(&self.header.state).ok()?.history;
+        let index = self.header.position.index;
+        (cluster != ClusterId::default()).then_some(RestoredFrom { cluster, history, index })
+    }
+
+    fn earlier_ancestors(&self) -> Vec<RestoredFrom> {
+        let state = State::decode(&self.header.state).ok().zip(self.restored_from());
+        state.map(|(state, source)| state.ancestors(source.cluster)).unwrap_or_default()
     }
 
     fn time_marks(&self) -> Vec<TimeMark> {

@@ -1,7 +1,6 @@
 //! The commands on a backup location.
 
-use std::env::temp_dir;
-use std::path::Path;
+use std::sync::Arc;
 
 use indicatif::DecimalBytes;
 use kvorum_backup::{
@@ -17,7 +16,7 @@ use super::source::unix_seconds;
 use super::status::table;
 use super::{Progress, Source, install};
 use crate::cli::process::Failure;
-use crate::config::{LocationCommand, RestoreArguments, SnapshotOutput, When};
+use crate::config::{LocationAction, LocationCommand, RestoreArguments, SnapshotOutput, When};
 use crate::member::staging::Staging;
 
 const HEADINGS: [&str; 7] =
@@ -29,7 +28,7 @@ struct Opened {
 }
 
 impl Opened {
-    fn of(LocationCommand { source, state, .. }: &LocationCommand) -> Result<Opened, Failure> {
+    fn of(LocationCommand { source, state, action }: &LocationCommand) -> Result<Opened, Failure> {
         let executor = Executor::new()?;
         let location =
             Location::open(source, &Access::of_process(state.uses_instance_credentials), executor);
@@ -46,13 +45,18 @@ impl Opened {
             target,
             identities,
             now: unix_now(),
+            drops_history: match action {
+                LocationAction::Restore(settings) => settings.mark_compacted,
+                LocationAction::Dump(_) => true,
+                _ => false,
+            },
         };
         Ok(Opened { location: location?, selection })
     }
 
-    fn fetch(&self, dir: &Path, progress: &Progress) -> Result<Fetched, Failure> {
-        let show = |done, all| progress.show(done, all);
-        let state = fetch(&self.location, &self.selection, dir, &show).map_err(self.failed())?;
+    fn fetch(&self, progress: &Arc<Progress>) -> Result<Fetched, Failure> {
+        let state = fetch(&self.location, &self.selection, shown(progress));
+        let state = state.map_err(self.failed())?;
         for error in state.detours() {
             progress.say(&format!(
                 "Warning: went around an object, and the state lacks nothing: {error}"
@@ -150,9 +154,8 @@ pub(crate) fn restore(
         checked.map_err(opened.failed())?;
     }
     opened.warn_of_heirs(&timelines)?;
-    let progress = Progress::of_bytes(0);
-    // The disk of the new member is the one that has space for its data.
-    let state = opened.fetch(&staging.member_dir, &progress)?;
+    let progress = new_progress();
+    let state = opened.fetch(&progress)?;
     let cluster = cluster_of(state.timeline(), state.point());
     // The opposite mistake: the chosen state gives the id of a cluster that exists. That needs its parent by name.
     let joined = timelines.cluster_to_join(&opened.selection.cluster, state.timeline(), cluster);
@@ -182,7 +185,7 @@ pub(crate) fn restore(
     let marks = marks(settings, state.timeline(), state.point());
     let described =
         install(settings, staging, &state, &marks, Some(state.unix_seconds()), &progress)?;
-    drop(progress);
+    progress.finish();
     err!("restored {}\n  backup     {}\n{described}", command.source, describe(&state));
     errln!("  auth       {}", if state.auth().is_enabled() { "enabled" } else { "disabled" });
     errln!(
@@ -234,8 +237,9 @@ pub(crate) fn prune(command: &LocationCommand, is_confirmed: bool) -> Result<(),
 pub(crate) fn source(command: &LocationCommand) -> Result<Source, Failure> {
     let opened = Opened::of(command)?;
     opened.warn_of_heirs(&opened.timelines()?)?;
-    let state = opened.fetch(&temp_dir(), &Progress::of_bytes(0))?;
-    errln!("reading {}", describe(&state));
+    let progress = new_progress();
+    let state = opened.fetch(&progress)?;
+    progress.say(&format!("reading {}", describe(&state)));
     Ok(Source::Kvorum(Box::new(state)))
 }
 
@@ -248,7 +252,10 @@ pub(crate) fn each_state(
     opened.warn_of_heirs(&opened.timelines()?)?;
     let mut take = |state: Fetched| take(describe(&state), Source::Kvorum(Box::new(state)));
     if opened.selection.target != Target::Newest {
-        return take(opened.fetch(&temp_dir(), &Progress::of_bytes(0))?);
+        let progress = new_progress();
+        let state = opened.fetch(&progress)?;
+        progress.finish();
+        return take(state);
     }
     let spans =
         || Timelines::read(&opened.location)?.choose(&opened.selection.cluster)?.covering_spans();
@@ -257,14 +264,22 @@ pub(crate) fn each_state(
         let current =
             spans().map_err(opened.failed())?.into_iter().find(|span| span.first == listed.first);
         let Some(span) = current else { continue };
-        let progress = Progress::of_bytes(0);
-        let show = |done, all| progress.show(done, all);
+        let progress = new_progress();
         let identities = &opened.selection.identities;
-        let state = fetch_span(&opened.location, identities, &span, &temp_dir(), &show);
-        drop(progress);
+        let state = fetch_span(&opened.location, identities, &span, shown(&progress));
+        progress.finish();
         take(state.map_err(opened.failed())?)?;
     }
     Ok(())
+}
+
+fn new_progress() -> Arc<Progress> {
+    Arc::new(Progress::of_bytes(0))
+}
+
+fn shown(progress: &Arc<Progress>) -> kvorum_backup::Progress {
+    let progress = progress.clone();
+    Arc::new(move |done, all| progress.show(done, all))
 }
 
 /// Fails if a bump is too small for its purpose: clients of the replaced cluster have seen higher revisions.

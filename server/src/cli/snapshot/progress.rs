@@ -1,11 +1,14 @@
-//! Progress bar for work on a backup, shown on a terminal.
+//! The progress of work on a backup: a bar on a terminal, and otherwise a line every few seconds.
 
 use std::io::{self, IsTerminal, stderr};
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use kvorum_disk::{Disk, DiskFile, DiskLock, LockError, OpenMode, RealDisk};
+
+use crate::member::restore::{ProgressLines, describe_progress};
 
 /// Interval at which the spinner moves.
 const TICK: Duration = Duration::from_millis(100);
@@ -15,6 +18,8 @@ const STYLE: &str = "{spinner} {bytes}/{total_bytes} {bar:40} {bytes_per_sec}, {
 pub(crate) struct Progress {
     bar: ProgressBar,
     disk: RealDisk,
+    /// None on a terminal.
+    lines: Option<Arc<ProgressLines>>,
 }
 
 impl Progress {
@@ -29,18 +34,25 @@ impl Progress {
     pub(crate) fn of_bytes(bytes: u64) -> Progress {
         let disk = RealDisk::new();
         if !stderr().is_terminal() {
-            return Progress { bar: ProgressBar::hidden(), disk };
+            let bar = ProgressBar::with_draw_target(Some(bytes), ProgressDrawTarget::hidden());
+            return Progress { bar, disk, lines: Some(Arc::new(ProgressLines::start())) };
         }
         let style = ProgressStyle::with_template(STYLE).expect("the template is one");
         let bar = ProgressBar::new(bytes).with_style(style);
         bar.enable_steady_tick(TICK);
-        Progress { bar, disk }
+        Progress { bar, disk, lines: None }
     }
 
     /// For work that counts its bytes itself.
     pub(crate) fn show(&self, done_bytes: u64, all_bytes: u64) {
         self.bar.set_length(all_bytes);
         self.bar.set_position(done_bytes);
+        print_line(&self.bar, self.lines.as_deref());
+    }
+
+    /// Removes the progress bar.
+    pub(crate) fn finish(&self) {
+        self.bar.finish_and_clear();
     }
 
     /// Prints a line, above the progress bar if there is one.
@@ -51,7 +63,13 @@ impl Progress {
 
 impl Drop for Progress {
     fn drop(&mut self) {
-        self.bar.finish_and_clear();
+        self.finish();
+    }
+}
+
+fn print_line(bar: &ProgressBar, lines: Option<&ProgressLines>) {
+    if lines.is_some_and(ProgressLines::take_turn) {
+        errln!("read {}", describe_progress(bar.position(), bar.length().unwrap_or(0)));
     }
 }
 
@@ -65,7 +83,7 @@ impl Disk for Progress {
             return refused();
         }
         let file = self.disk.open(path, mode)?;
-        Ok(Box::new(Counted { file, bar: self.bar.clone() }))
+        Ok(Box::new(Counted { file, bar: self.bar.clone(), lines: self.lines.clone() }))
     }
 
     fn create_dir_all(&self, _: &Path) -> io::Result<()> {
@@ -113,12 +131,14 @@ impl Disk for Progress {
 struct Counted {
     file: Box<dyn DiskFile>,
     bar: ProgressBar,
+    lines: Option<Arc<ProgressLines>>,
 }
 
 impl DiskFile for Counted {
     fn read_at(&self, offset: u64, into: &mut [u8]) -> io::Result<usize> {
         let read = self.file.read_at(offset, into)?;
         self.bar.inc(read as u64);
+        print_line(&self.bar, self.lines.as_deref());
         Ok(read)
     }
 

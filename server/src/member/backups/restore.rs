@@ -16,7 +16,7 @@ use super::locations;
 use crate::config::BackupOptions;
 use crate::member::etcd_data;
 use crate::member::opening::Opening;
-use crate::member::restore::last_change_seconds;
+use crate::member::restore::{ProgressLines, describe_progress, last_change_seconds};
 
 /// The reason why `--restore-from` has made no member.
 #[derive(Debug, thiserror::Error)]
@@ -61,7 +61,7 @@ struct Restore {
     settings: AutomaticRestore,
     needs_backup: bool,
     wall_clock: WallClock,
-    show_wait: Box<dyn Fn(&str) + Send>,
+    show_wait: Arc<dyn Fn(&str) + Send + Sync>,
     disk: Arc<dyn Disk>,
     member_dir: PathBuf,
     wal_dir: PathBuf,
@@ -90,7 +90,7 @@ pub(in crate::member) async fn run(
         settings,
         needs_backup,
         wall_clock: spec.wall_clock.clone(),
-        show_wait: Box::new(move |text| {
+        show_wait: Arc::new(move |text| {
             progress.set_wait(Some(&format!("state restoring: {text}")))
         }),
         disk: disk.clone(),
@@ -121,13 +121,7 @@ impl Restore {
 
     fn restore_location(&self, location: &Location) -> Result<(), AutoRestoreError> {
         let url = location.url();
-        // The disk of an embedded member may be in memory.
-        let dir = Some(self.member_dir.clone()).filter(|dir| dir.is_dir());
-        let dir = dir.unwrap_or_else(std::env::temp_dir);
-        let show = |done: u64, all: u64| {
-            (self.show_wait)(&format!("restoring {url}: {} of {} MiB", done >> 20, all >> 20));
-        };
-        match self.settings.run(location, &dir, self.wall_clock.unix_seconds(), &show) {
+        match self.settings.run(location, self.wall_clock.unix_seconds(), self.progress(url)) {
             Ok(Some((state, bump))) => {
                 self.create(&state, bump)?;
                 self.record(location, &state, bump);
@@ -147,6 +141,20 @@ impl Restore {
             Err(Error::Empty) => Err(AutoRestoreError::NoBackups(url.into())),
             Err(error) => Err(AutoRestoreError::Source(url.into(), error.into())),
         }
+    }
+
+    /// Shows the progress in `/readyz`, and logs it.
+    fn progress(&self, url: &str) -> kvorum_backup::Progress {
+        let url = url.to_owned();
+        let show_wait = self.show_wait.clone();
+        let lines = ProgressLines::start();
+        Arc::new(move |done_bytes, all_bytes| {
+            let progress = describe_progress(done_bytes, all_bytes);
+            show_wait(&format!("restoring {url}: {progress}"));
+            if lines.take_turn() {
+                info!(url, progress, "autopilot: restoring a backup");
+            }
+        })
     }
 
     /// Records the heir. After a crash before this, the next start discards the member and restores again.

@@ -82,7 +82,7 @@ impl World {
         let run = |ignored: &[ClusterId]| {
             let location = self.bucket().calm();
             let restore = self.automatic_restore(ignored);
-            restore.run(&location, &std::env::temp_dir(), self.time.now(), &|_, _| {})
+            restore.run(&location, self.time.now(), std::sync::Arc::new(|_, _| {}))
         };
         require(run(&self.copies).is_err(), "LostHeirCounts", || format!("{heir} is passed over"))?;
         let Ok(Some((state, bump))) = run(&[&self.copies[..], &[heir]].concat()) else {
@@ -119,7 +119,7 @@ impl World {
             ..self.automatic_restore(ignored)
         };
         let now = self.time.now();
-        let restored = restore.run(&self.bucket().calm(), &std::env::temp_dir(), now, &|_, _| {});
+        let restored = restore.run(&self.bucket().calm(), now, std::sync::Arc::new(|_, _| {}));
         let replicated = self.production.replicated();
         let Model { timeline, claims, jumps, .. } = &replicated.model;
         let saved = claims.revisions.last().copied();

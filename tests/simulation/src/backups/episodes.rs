@@ -1,5 +1,6 @@
 //! The faults of a running cluster. Most only begin here, and last while later ones come.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -290,8 +291,7 @@ impl World {
         };
         let newest = self.production.replicated().model.revision();
         for bucket in &self.buckets {
-            let restored =
-                restore.run(&bucket.calm(), &std::env::temp_dir(), self.time.now(), &|_, _| {});
+            let restored = restore.run(&bucket.calm(), self.time.now(), Arc::new(|_, _| {}));
             let Ok(state) = restored else { continue };
             let revision = state.map(|(state, _)| state.point().revision);
             require(revision == Some(newest), "OneLocation", || {

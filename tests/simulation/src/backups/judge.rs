@@ -1,6 +1,7 @@
 //! The rules for backups. The judge reads the bucket as an operator would, and compares with the model.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use kvorum_backup::{
     Choice, Error, Fetched, Selection, Source, Target, TimelineId, Timelines, fetch,
@@ -73,8 +74,11 @@ impl World {
 
     pub(super) fn restore(&self, cluster: Choice, target: Target) -> Result<Fetched, Error> {
         let identities = self.identities.clone();
-        let selection = Selection { cluster, target, identities, now: self.time.now() };
-        fetch(&self.bucket().calm(), &selection, &std::env::temp_dir(), &|_, _| {})
+        let now = self.time.now();
+        // Both ways to restore must give the same keys.
+        let drops_history = now.is_multiple_of(2);
+        let selection = Selection { cluster, target, identities, now, drops_history };
+        fetch(&self.bucket().calm(), &selection, Arc::new(|_, _| {}))
     }
 
     /// A state is one that production has had, with a lease for each key that names one.
