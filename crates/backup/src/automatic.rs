@@ -1,83 +1,267 @@
 //! The restore that a cluster makes by itself, when all its members are empty. In doubt it fails, and the caller waits.
+//!
+//! Empty members do not prove that the old cluster is gone: it may have members that they do not know, or they may be a test
+//! copy with production's flags. So a restore that would take over its own location goes through these steps:
+//!
+//! | step | call | rests on |
+//! |---|---|---|
+//! | 1. decide, and watch the chosen timeline for three of its writer's heartbeats | [`Watch::poll`] | two listings with no change |
+//! | 2. create the first member | [`AutomaticRestore::fetch`] | verified objects |
+//! | 3. once a majority has joined, become current | [`AutomaticRestore::take_over`] | a third listing with no change |
+//!
+//! Silence is no proof either: a cluster that cannot upload for longer than the watch is replaced. A restore that uploads
+//! elsewhere, or nowhere, is a copy. It does not watch, and changes nothing in the location.
 
 use std::time::Duration;
 
 use kvorum_types::ClusterId;
 
+use crate::current::{Choice, Current, RestoreFlags};
 use crate::error::Error;
 use crate::fetch::{Fetched, Progress, Selection, fetch};
 use crate::keys::Identities;
-use crate::lineage::{Choice, Timelines};
 use crate::location::Location;
 use crate::name::{TimelineId, utc};
-use crate::note::Note;
 use crate::plan::{Target, is_past};
-use crate::timeline::Timeline;
+use crate::timeline::{End, Timeline};
+use crate::timelines::Timelines;
 
 /// More revisions than the old cluster can have made after its last backup. Kubernetes' caches depend on that.
 pub const BUMP_REVISION: u64 = 1_000_000_000;
 
+/// The number of the writer's heartbeats for which a timeline is watched.
+const WATCHED_HEARTBEATS: u32 = 3;
+
+/// Names count time in whole seconds, so a shorter watch could miss a heartbeat.
+const WATCH_TIME_MIN: Duration = Duration::from_secs(3);
+
 /// The settings of an automatic restore.
 #[derive(Clone, Default)]
 pub struct AutomaticRestore {
-    /// The cluster whose newest heir is restored. None for the only one.
-    pub cluster: Option<String>,
-    /// The id of the new cluster. An interrupted attempt may have recorded it as the heir already.
-    pub new_cluster: Option<ClusterId>,
-    /// The clusters that do not count, by their ids or folders.
-    pub ignored: Vec<String>,
-    /// The fingerprint of the first initial member and the token, as an uploader notes it.
-    pub members_fingerprint: u64,
+    /// The flags that choose the timeline.
+    pub flags: RestoreFlags,
     /// The keys for encrypted objects.
     pub identities: Identities,
     /// True if the cluster starts empty when the location has no backups.
     pub may_start_empty: bool,
     /// An older state is refused.
     pub age_max: Option<Duration>,
+    /// True if the new cluster uploads to the location that it is restored from.
+    pub takes_over: bool,
+    /// The heartbeat interval of this member. It stands in for that of a writer before version 0.5.0, which noted none.
+    pub heartbeat_interval: Duration,
+}
+
+/// What an automatic restore would do. Two decisions are equal only if nothing was written between their listings.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct Decision {
+    /// The timeline and the state to restore. None to start empty.
+    source: Option<(TimelineId, Target)>,
+    /// The timelines whose writers must be gone, and how far they have got.
+    watched: Vec<(TimelineId, End)>,
+    watch_time: Duration,
+    record_sequence: u64,
+}
+
+/// The first state of a new cluster.
+pub struct Restored {
+    /// None for an empty state.
+    pub state: Option<Fetched>,
+    /// The number by which the revision has to be raised.
+    pub bump: u64,
+    /// The argument for [`AutomaticRestore::take_over`].
+    pub takeover: Takeover,
+}
+
+/// The claim of a restored cluster to become current.
+#[derive(Clone, Debug)]
+pub struct Takeover {
+    decision: Decision,
+    current: Current,
+}
+
+/// The looks of one process at its location, until it may restore.
+#[derive(Debug, Default)]
+pub struct Watch {
+    /// The last decision, and the time since which it has not changed.
+    unchanged: Option<(Decision, Duration)>,
+    /// True if a timeline has grown while it was watched.
+    has_seen_life: bool,
+}
+
+/// The result of a look at the location.
+#[derive(Debug)]
+pub enum Watched {
+    /// The restore may begin.
+    Quiet(Decision),
+    /// The old cluster may still run.
+    Waiting {
+        /// The reason, for the operator.
+        reason: String,
+        /// The time until the next look.
+        time: Duration,
+    },
+}
+
+impl Watch {
+    /// Lists the location. `clock` is this process's monotonic clock, and `now` is in seconds since the Unix epoch.
+    pub fn poll(
+        &mut self,
+        restore: &AutomaticRestore,
+        location: &Location,
+        clock: &dyn Fn() -> Duration,
+        now: u64,
+    ) -> Result<Watched, Error> {
+        let began_at = clock();
+        let decision = restore.decide(&Timelines::read(location)?, now).map_err(with_advice)?;
+        Ok(self.observe(decision, began_at, clock()))
+    }
+
+    /// Only the time from the end of one listing to the beginning of another counts as silence.
+    fn observe(&mut self, decision: Decision, began_at: Duration, ended_at: Duration) -> Watched {
+        let since = match self.unchanged.take() {
+            Some((last, since)) if last == decision => since,
+            last => {
+                self.has_seen_life = last.is_some_and(|(last, _)| last.watched != decision.watched);
+                ended_at
+            }
+        };
+        self.unchanged = Some((decision.clone(), since));
+        let Some((timeline, _)) = decision.watched.first() else { return Watched::Quiet(decision) };
+        if began_at >= since + decision.watch_time {
+            return Watched::Quiet(decision);
+        }
+        let seconds = decision.watch_time.as_secs();
+        let reason = match self.has_seen_life {
+            false => format!(
+                "watching timeline {timeline} for {seconds} s, to see whether its cluster still runs"
+            ),
+            true => format!(
+                "a cluster still uploads to timeline {timeline}: let this member reach that cluster, or stop that cluster. \
+                 A test copy needs another --backup-url"
+            ),
+        };
+        Watched::Waiting { reason, time: (since + decision.watch_time).saturating_sub(ended_at) }
+    }
 }
 
 impl AutomaticRestore {
-    /// The state with which the cluster begins, as [`fetch`] reads it, and the number by which its revision has to be raised.
-    /// None for an empty state.
-    pub fn run(
+    /// Decides from a listing alone. `now` is in seconds since the Unix epoch.
+    pub fn decide(&self, timelines: &Timelines, now: u64) -> Result<Decision, Error> {
+        let choice = Choice::Automatic(self.flags.clone());
+        let (source, mut watched) = match timelines.choose(&choice) {
+            // A cluster may be uploading its first full backup.
+            Err(Error::Empty) if self.may_start_empty => (None, timelines.all().iter().collect()),
+            chosen => {
+                let chosen = chosen?;
+                timelines.find(&choice, Target::Newest, now)?;
+                let states = chosen.timeline.history().into_iter();
+                let states = states.filter(|it| chosen.newest.includes(*it));
+                let mut times = states.map(|it| it.stamp.seconds);
+                self.check_age(times.rfind(|seconds| is_past(*seconds, now)), now)?;
+                (Some((chosen.timeline.id, chosen.newest)), vec![chosen.replaced])
+            }
+        };
+        watched.retain(|_| self.takes_over);
+        let heartbeat = |it: &&Timeline| it.heartbeat_interval().unwrap_or(self.heartbeat_interval);
+        let heartbeat = watched.iter().map(heartbeat).max().unwrap_or_default();
+        Ok(Decision {
+            source,
+            watched: watched.iter().map(|it| (it.id, it.extent())).collect(),
+            watch_time: heartbeat.saturating_mul(WATCHED_HEARTBEATS).max(WATCH_TIME_MIN),
+            record_sequence: timelines.stored.sequence(),
+        })
+    }
+
+    /// Makes the first pass over the state of a decision, for the new cluster with this id.
+    pub fn fetch(
         &self,
         location: &Location,
+        decision: Decision,
+        cluster: ClusterId,
         now: u64,
         progress: Progress,
-    ) -> Result<Option<(Fetched, u64)>, Error> {
-        // Names are enough for most refusals, and the caller asks again every few seconds.
-        let timelines = Timelines::read(location)?;
-        let timeline = match self.choose(&timelines, now) {
-            Err(Error::Empty) if self.may_start_empty => return Ok(None),
-            chosen => chosen.map_err(with_advice)?,
+    ) -> Result<Restored, Error> {
+        let Some((timeline, target)) = decision.source else {
+            let takeover =
+                Takeover { decision, current: Current { cluster, ..Current::default() } };
+            return Ok(Restored { state: None, bump: 0, takeover });
         };
         let selection = Selection {
-            cluster: Choice::Named(timeline.id.to_string()),
-            target: Target::Newest,
+            timeline: Choice::Named(timeline.to_string()),
+            target,
             identities: self.identities.clone(),
             now,
             drops_history: true,
         };
-        let mut state = fetch(location, &selection, progress).map_err(with_advice)?;
-        let lead = self.highest_revision(&timelines, &timeline) - state.point().revision;
-        let bump = BUMP_REVISION + lead.max(0).unsigned_abs();
-        state.replaced = vec![timeline];
-        Ok(Some((state, bump)))
+        let state = fetch(location, &selection, progress).map_err(with_advice)?;
+        let listed = state.listing();
+        let used = listed.highest_revision(timeline).max(listed.unsaved_revision().unwrap_or(0));
+        let bump = BUMP_REVISION + (used - state.point().revision).max(0).unsigned_abs();
+        let takeover = Takeover { decision, current: state.successor(cluster, bump) };
+        Ok(Restored { state: Some(state), bump, takeover })
     }
 
-    /// Fails if the names in the location show that a restore would fail now, or would not bring back the cluster `own`.
+    /// Lists the location once more, and makes the restored cluster current. Returns the clusters that it has replaced.
+    ///
+    /// It can be repeated after a failed request. After [`Error::Overtaken`] the restored data must be discarded.
+    pub fn take_over(
+        &self,
+        location: &Location,
+        Takeover { decision, current }: &Takeover,
+        now: u64,
+    ) -> Result<Vec<ClusterId>, Error> {
+        if !self.takes_over {
+            return Ok(Vec::new());
+        }
+        let timelines = Timelines::read(location)?;
+        let stored = timelines.stored.record().map_err(Error::Overtaken)?;
+        let source = decision.source.map(|(timeline, _)| timeline);
+        let record = match stored.filter(|record| record.current == *current) {
+            // The answer to an earlier attempt was lost.
+            Some(record) if timelines.stored.sequence() > decision.record_sequence => {
+                let has_ended =
+                    |(id, _): &(_, _)| timelines.get(*id).is_none_or(|it| record.has_ended(it));
+                if !decision.watched.iter().all(has_ended) {
+                    return Err(Error::Overtaken("the old cluster has uploaded again".to_owned()));
+                }
+                record.clone()
+            }
+            _ => {
+                // The age was checked before the download, which may have taken long.
+                let restore = AutomaticRestore { age_max: None, ..self.clone() };
+                match restore.decide(&timelines, now) {
+                    Ok(again) if again == *decision => {}
+                    Ok(_) => {
+                        return Err(Error::Overtaken("a cluster has written to it".to_owned()));
+                    }
+                    Err(error) => return Err(Error::Overtaken(error.to_string())),
+                }
+                let record = timelines.record_for(*current, source);
+                timelines.replace_record(location, &record).map(|()| record)?
+            }
+        };
+        let replaced = decision.watched.iter().map(|(id, _)| id).chain(record.predecessors.first());
+        let mut clusters: Vec<ClusterId> = replaced.map(|id| id.cluster).collect();
+        clusters.dedup();
+        Ok(clusters)
+    }
+
+    /// Fails if the names in the location show that a restore would fail now, or would not bring back the timeline `own`.
     pub fn check(
         &self,
         location: &Location,
         own: Option<TimelineId>,
         now: u64,
     ) -> Result<(), Error> {
-        let outcome = match self.choose(&Timelines::read(location)?, now) {
-            Ok(timeline) if own == Some(timeline.id) => return Ok(()),
-            Ok(timeline) => format!("restore cluster {}", timeline.id),
-            Err(Error::Empty) if self.may_start_empty => "start an empty cluster".to_owned(),
-            // A running cluster is the answer, so it needs no advice that leaves it out.
-            Err(Error::Doubt { fact, .. }) if own.is_some() => return Err(Error::NotFound(fact)),
+        let outcome = match self.decide(&Timelines::read(location)?, now) {
+            Ok(Decision { source: Some((id, _)), .. }) if own == Some(id) => return Ok(()),
+            Ok(Decision { source: Some((id, _)), .. }) => format!("restore timeline {id}"),
+            Ok(Decision { source: None, .. }) => "start an empty cluster".to_owned(),
+            // The doctor knows which timeline is this cluster's, and gives better advice.
+            Err(Error::Ambiguous { fact, .. }) if own.is_some() => {
+                return Err(Error::NotFound(format!("the location is ambiguous: {fact}")));
+            }
             Err(error) => return Err(error),
         };
         own.map_or(Ok(()), |own| {
@@ -98,115 +282,6 @@ impl AutomaticRestore {
             age_max.as_secs()
         )))
     }
-
-    /// The timeline to restore, if nothing in the location puts it in doubt.
-    fn choose(&self, all: &Timelines, now: u64) -> Result<Timeline, Error> {
-        let timelines = all.clone().without(&self.ignored);
-        let choice = self.cluster.clone().map_or(Choice::Only, Choice::HeirOf);
-        let (timeline, _) =
-            timelines.find(&choice, Target::Newest, now).map_err(|error| match error {
-                Error::Empty if !all.all().is_empty() => {
-                    Error::NotFound("--restore-ignore names all clusters here".to_owned())
-                }
-                Error::SeveralClusters(clusters) if self.cluster.is_some() => Error::Doubt {
-                    fact: format!("any of {clusters} may continue the named cluster"),
-                    advice: "name all but one with --restore-ignore".to_owned(),
-                },
-                error => error,
-            })?;
-        let doubt = self
-            .heir_of_ignored(all, &timeline)
-            .or_else(|| self.lost_heir(all, &timeline))
-            .or_else(|| self.heir_of_other_members(&timelines, &timeline))
-            .or_else(|| self.later_namesake(&timelines, &timeline));
-        if let Some(doubt) = doubt {
-            return Err(doubt);
-        }
-        let mut times = timeline.history().into_iter().map(|it| it.stamp.seconds);
-        self.check_age(times.rfind(|seconds| is_past(*seconds, now)), now)?;
-        Ok(timeline)
-    }
-
-    /// Ignoring a cluster says nothing about those that have replaced it.
-    fn heir_of_ignored(&self, all: &Timelines, timeline: &Timeline) -> Option<Error> {
-        let mut heirs = all.with_heirs(timeline).into_iter().skip(1);
-        let heir = heirs.rfind(|heir| !self.ignored.iter().any(|name| heir.id.has_name(name)))?;
-        Some(self.doubt(heir.id, "has replaced one that is ignored"))
-    }
-
-    /// An heir without backups may have been restored to get rid of exactly this state.
-    fn lost_heir(&self, all: &Timelines, timeline: &Timeline) -> Option<Error> {
-        let is_settled = |heir: &ClusterId| {
-            self.new_cluster == Some(*heir)
-                || self.ignored.iter().any(|name| name.split('-').next() == Some(&heir.to_string()))
-        };
-        let mut heirs = all.with_heirs(timeline).into_iter().flat_map(Timeline::recorded_heirs);
-        let heir = heirs.find(|it| !is_settled(it))?;
-        Some(Error::Doubt {
-            fact: format!("cluster {heir} has replaced {}, and has no backups here", timeline.id),
-            advice: format!(
-                "if it was restored to an earlier time, do that again by hand, with a new --initial-cluster-token; \
-                 otherwise set {}",
-                self.ignore_flag(heir.to_string())
-            ),
-        })
-    }
-
-    /// A test cluster with production's backup flags records itself as the heir. Only its members tell it from a real one.
-    fn heir_of_other_members(&self, timelines: &Timelines, timeline: &Timeline) -> Option<Error> {
-        let is_own = |timeline: &Timeline| {
-            timeline.notes().contains(&Note::Members(self.members_fingerprint))
-        };
-        if is_own(timeline) || self.cluster.as_ref().is_some_and(|name| timeline.id.has_name(name))
-        {
-            return None;
-        }
-        let own = timelines.all().iter().rfind(|other| is_own(other))?.id;
-        let fact = format!(
-            "may be a test copy, since its first member or token is not that of {own} and of this member"
-        );
-        Some(self.doubt(timeline.id, &fact))
-    }
-
-    /// A cluster goes on in a new folder after `--force-new-cluster`, and no note links the two.
-    fn later_namesake(&self, timelines: &Timelines, timeline: &Timeline) -> Option<Error> {
-        let end = |timeline: &Timeline| timeline.end().unwrap_or_default().stamp.seconds;
-        let is_later = |other: &&Timeline| {
-            end(other) > end(timeline) && is_past(end(timeline), other.history()[0].stamp.seconds)
-        };
-        let mut namesakes = timelines
-            .all()
-            .iter()
-            .filter(|it| it.id.cluster == timeline.id.cluster && !timeline.has_copy(it));
-        let fact = format!("has later backups than {}, as after --force-new-cluster", timeline.id);
-        Some(self.doubt(namesakes.rfind(is_later)?.id, &fact))
-    }
-
-    fn doubt(&self, timeline: TimelineId, fact: &str) -> Error {
-        let ignore = self.ignore_flag(timeline.to_string());
-        Error::Doubt {
-            fact: format!("cluster {timeline} {fact}"),
-            advice: format!(
-                "take it with --backup-cluster {timeline}, or leave it out with {ignore}"
-            ),
-        }
-    }
-
-    /// The flag that ignores one more cluster.
-    fn ignore_flag(&self, name: String) -> String {
-        format!("--restore-ignore {}", [&self.ignored[..], &[name]].concat().join(","))
-    }
-
-    /// The highest revision that a timeline or its ignored heirs are known to have had.
-    fn highest_revision(&self, all: &Timelines, timeline: &Timeline) -> i64 {
-        let highest = |timeline: &Timeline| {
-            timeline
-                .end()
-                .map(|end| end.point.revision)
-                .max(timeline.heirs_first_revision(self.new_cluster))
-        };
-        all.with_heirs(timeline).into_iter().filter_map(highest).max().unwrap_or(0)
-    }
 }
 
 /// Adds the next step to an error that no retry ends.
@@ -223,58 +298,40 @@ fn with_advice(error: Error) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::lineage::tests::{cluster, from, heir, id};
-    use crate::name::Object;
-    use crate::name::tests::full;
+    use crate::note::Note;
+    use crate::timelines::tests::cluster;
 
-    const OWN: Note = Note::Members(1);
+    const SECOND: Duration = Duration::from_secs(1);
 
-    /// The folder that is restored, or the reason to wait.
-    fn chosen(timelines: &[Timeline], named: Option<&str>, ignored: &[&str]) -> String {
-        let restore = AutomaticRestore {
-            cluster: named.map(str::to_owned),
-            ignored: ignored.iter().map(ToString::to_string).collect(),
-            members_fingerprint: 1,
-            ..AutomaticRestore::default()
+    /// The decision when the only timeline, whose writer has a heartbeat of 10 s, has got to this uptime.
+    fn decision(takes_over: bool, uptime: u64) -> Decision {
+        let heartbeat = Note::Writer { heartbeat_millis: 10_000, uptime };
+        let timelines = Timelines::of(vec![cluster(1, [10, 20], &[heartbeat])], None);
+        AutomaticRestore { takes_over, ..Default::default() }.decide(&timelines, 1000).unwrap()
+    }
+
+    #[test]
+    fn a_restore_waits_until_three_heartbeats_have_passed_without_a_sign_of_life() {
+        let mut watch = Watch::default();
+        // Each listing takes 2 s.
+        let mut look = |uptime, at: u32| match watch.observe(
+            decision(true, uptime),
+            at * SECOND,
+            (at + 2) * SECOND,
+        ) {
+            Watched::Quiet(_) => "quiet".to_owned(),
+            Watched::Waiting { reason, time } => format!("{} s: {}", time.as_secs(), &reason[..15]),
         };
-        let timeline = restore.choose(&Timelines::of(timelines.to_vec()), 1000);
-        timeline.map_or_else(|error| error.to_string(), |timeline| timeline.id.to_string())
+        assert_eq!(look(50, 0), "30 s: watching timeli");
+        assert_eq!(look(60, 32), "30 s: a cluster still");
+        assert_eq!(look(60, 63), "0 s: a cluster still");
+        assert_eq!(look(60, 64), "quiet");
     }
 
     #[test]
-    fn an_heir_without_backups_counts_until_it_is_ignored_or_its_predecessor_goes_on() {
-        let timelines = [cluster(1, [10, 20], &[heir(2, 20)])];
-        assert!(chosen(&timelines, None, &[]).ends_with("--restore-ignore 2"));
-        assert!(chosen(&timelines, Some("1"), &[]).ends_with("--restore-ignore 2"));
-        assert_eq!(chosen(&timelines, None, &["2"]), "1-7");
-        assert!(chosen(&timelines, None, &["1"]).contains("names all clusters"));
-        assert_eq!(chosen(&[cluster(1, [10, 21], &[heir(2, 20)])], None, &[]), "1-7");
-    }
-
-    #[test]
-    fn an_heir_with_other_members_has_to_be_named_or_ignored() {
-        let other = cluster(2, [30, 40], &[from(1, 20), Note::Members(2)]);
-        let timelines = [cluster(1, [10, 20], &[OWN, heir(2, 20)]), other.clone()];
-        assert!(chosen(&timelines, None, &[]).contains("may be a test copy"));
-        assert!(chosen(&timelines, Some("1"), &[]).contains("may be a test copy"));
-        assert_eq!(chosen(&timelines, Some("2-7"), &[]), "2-7");
-        assert_eq!(chosen(&timelines, None, &["2-7"]), "1-7");
-        let on_new_machines = [cluster(1, [10, 20], &[heir(2, 20)]), other];
-        assert_eq!(chosen(&on_new_machines, None, &[]), "2-7");
-    }
-
-    #[test]
-    fn a_named_cluster_with_a_copy_or_a_later_folder_needs_a_decision_about_that() {
-        let forced = TimelineId { history: 9, ..id(1) };
-        let forced =
-            Timeline::new(forced, vec![Object { timeline: forced, ..full(30) }], Vec::new());
-        for other in [forced, cluster(2, [30, 40], &[from(1, 20)])] {
-            let name = other.id.to_string();
-            let timelines = [cluster(1, [10, 20], &[]), other];
-            assert!(chosen(&timelines, Some("1-7"), &[]).contains("--restore-ignore"));
-            assert_eq!(chosen(&timelines, Some("1-7"), &[&name]), "1-7");
-            assert_eq!(chosen(&timelines, Some(&name), &[]), name);
-        }
+    fn a_copy_restores_at_once() {
+        let watched = Watch::default().observe(decision(false, 50), SECOND, 2 * SECOND);
+        assert!(matches!(watched, Watched::Quiet(_)), "{watched:?}");
     }
 
     #[test]
@@ -285,32 +342,5 @@ mod tests {
             .map(|seconds| limited.check_age(seconds, 1000).is_ok());
         assert_eq!(accepted, [true, true, false, false, false]);
         assert!(AutomaticRestore::default().check_age(None, 1000).is_ok());
-    }
-
-    #[test]
-    fn the_heir_of_an_ignored_cluster_counts_and_so_do_the_revisions_of_all() {
-        let timelines = [
-            cluster(1, [10, 20], &[heir(2, 20)]),
-            cluster(2, [30, 40], &[from(1, 20), heir(3, 40)]),
-            cluster(3, [50, 900], &[from(2, 40)]),
-        ];
-        assert!(chosen(&timelines, Some("1"), &["2"]).ends_with("--restore-ignore 2,3-7"));
-        assert_eq!(chosen(&timelines, Some("1"), &["2", "3-7"]), "1-7");
-        let highest = |count: usize| {
-            AutomaticRestore::default()
-                .highest_revision(&Timelines::of(timelines[..count].to_vec()), &timelines[0])
-        };
-        assert_eq!([highest(1), highest(3)], [500, 900]);
-    }
-
-    #[test]
-    fn the_record_of_an_interrupted_attempt_is_passed_over_and_backups_with_its_id_are_not() {
-        let restore = AutomaticRestore { new_cluster: Some(ClusterId(2)), ..Default::default() };
-        let timelines =
-            [cluster(1, [10, 20], &[heir(2, 20)]), cluster(2, [30, 40], &[from(1, 20)])];
-        let chosen = |count: usize| {
-            restore.choose(&Timelines::of(timelines[..count].to_vec()), 1000).unwrap().id
-        };
-        assert_eq!([chosen(1), chosen(2)], [id(1), id(2)]);
     }
 }

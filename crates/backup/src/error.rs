@@ -47,26 +47,26 @@ pub enum Error {
     WrongKey(String),
     /// An uploader's folder holds changes of another cluster.
     #[error(
-        "a copy of this cluster has uploaded to its folder {0}: give the copy another location"
+        "a copy of this cluster has taken over timeline {0}: continuing in a new timeline; give the copy another location"
     )]
     Diverged(TimelineId),
     /// The location has no backups.
     #[error("there are no backups")]
     Empty,
-    /// Several clusters may be meant, which the text lists.
+    /// The record does not say which timeline to restore.
     #[error(
-        "there are backups of several clusters, and none is recorded as the heir of the others: name one with \
-         --backup-cluster: {0}"
+        "the location is ambiguous: {fact}. See `kvorum snapshot list`, and then {advice}, or run `kvorum snapshot \
+         set-current URL --backup-cluster ID`"
     )]
-    SeveralClusters(String),
-    /// An automatic restore needs a person's decision.
-    #[error("{fact}: {advice}")]
-    Doubt {
-        /// The fact that puts its choice in doubt.
+    Ambiguous {
+        /// The fact that puts the choice in doubt.
         fact: String,
-        /// The flags that decide.
+        /// The flag that decides.
         advice: String,
     },
+    /// An automatic restore must not become current, for this reason.
+    #[error("the location has changed during the restore: {0}")]
+    Overtaken(String),
     /// The location has backups, but not the one that was asked for.
     #[error("{0}")]
     NotFound(String),

@@ -38,14 +38,18 @@ impl Health {
         match event {
             Event::Saved(saved) => self.adopt(saved.state.point.revision, Duration::ZERO, saved.at),
             Event::Lost => self.revision = Some(0),
-            Event::Listed(timeline) => {
+            Event::Listed { timeline, is_readable } => {
                 let end = timeline.newest_span().map(|span| span.end);
-                let revision = end.map_or(0, |end| end.point.revision);
-                if self.revision.is_none_or(|known| known == 0 || revision < known) {
-                    let seconds =
-                        end.map_or(0, |end| unix_seconds.saturating_sub(end.stamp.seconds));
-                    self.adopt(revision, self.age(now).max(Duration::from_secs(seconds)), now);
-                }
+                let listed = end.map_or(0, |end| end.point.revision);
+                // A listing shows what is missing. That the rest can be restored needs a read.
+                let revision = match self.revision {
+                    None | Some(0) if *is_readable => listed,
+                    None => 0,
+                    Some(known) if listed < known => listed,
+                    Some(_) => return,
+                };
+                let seconds = end.map_or(0, |end| unix_seconds.saturating_sub(end.stamp.seconds));
+                self.adopt(revision, self.age(now).max(Duration::from_secs(seconds)), now);
             }
             _ => {}
         }
@@ -61,19 +65,33 @@ impl Health {
 mod tests {
     use super::*;
     use crate::name::tests::{changes, full};
+    use crate::timeline::Timeline;
     use crate::timeline::tests::timeline;
     use crate::upload::Saved;
+
+    fn listed(timeline: &Timeline, is_readable: bool) -> Event<'_> {
+        Event::Listed { timeline, is_readable }
+    }
+
+    #[test]
+    fn a_listing_without_a_successful_read_makes_nothing_restorable() {
+        let mut health = Health::new(Duration::ZERO);
+        for (is_readable, revision) in [(false, 0), (false, 0), (true, 10), (false, 10)] {
+            health.note(&listed(&timeline(&[full(10)]), is_readable), Duration::ZERO, 500);
+            assert_eq!(health.revision(), Some(revision));
+        }
+    }
 
     #[test]
     fn the_figure_ages_through_a_change_of_leader_and_drops_with_a_lost_object() {
         let seconds = Duration::from_secs;
         let mut health = Health::new(seconds(0));
-        health.note(&Event::Listed(&timeline(&[full(10), changes(10, 20)])), seconds(1), 500);
+        health.note(&listed(&timeline(&[full(10), changes(10, 20)]), true), seconds(1), 500);
         assert_eq!((health.revision(), health.age(seconds(1))), (Some(20), seconds(480)));
         health.adopt(30, seconds(2), seconds(10));
         health.note(&Event::Leads(true), seconds(20), 520);
         assert_eq!((health.revision(), health.age(seconds(20))), (Some(30), seconds(12)));
-        health.note(&Event::Listed(&timeline(&[full(10), changes(20, 30)])), seconds(30), 530);
+        health.note(&listed(&timeline(&[full(10), changes(20, 30)]), true), seconds(30), 530);
         assert_eq!((health.revision(), health.age(seconds(30))), (Some(10), seconds(520)));
         health.note(&Event::Lost, seconds(31), 531);
         assert_eq!(health.revision(), Some(0));

@@ -2,7 +2,7 @@
 //!
 //! Every member holds the changes of the last intervals, for the case that it becomes the uploader. The uploader also holds
 //! what it has not saved, unless its location has stalled or its disk is getting full. Then the chain may get a gap, which
-//! is less harm than refused writes.
+//! is less harm than refused writes. An operator's defragmentation ends the hold too, once an upload has been tried.
 
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
@@ -48,6 +48,8 @@ pub struct Hold {
     progress_at: Duration,
     /// The last sign of the upload that is under way.
     upload_at: Option<Duration>,
+    /// No change up to this revision is held any more.
+    released: i64,
 }
 
 /// The result of [`Hold::decide`].
@@ -68,6 +70,7 @@ impl Hold {
             needs_after: None,
             progress_at: Duration::ZERO,
             upload_at: None,
+            released: 0,
         }
     }
 
@@ -96,6 +99,16 @@ impl Hold {
         }
     }
 
+    /// The time for which every member holds its changes. A defragmentation waits no longer for an upload.
+    pub fn held_time(&self) -> Duration {
+        self.interval.saturating_mul(HELD_INTERVALS).clamp(HELD_TIME_MIN, HELD_TIME_MAX)
+    }
+
+    /// Lets the changes up to a revision go, whether they are saved or not.
+    pub fn release(&mut self, revision: i64) {
+        self.released = self.released.max(revision);
+    }
+
     /// `history` goes from the member's last compaction to its revision. Without `space`, there is enough.
     pub fn decide(
         &mut self,
@@ -103,8 +116,7 @@ impl Hold {
         space: Option<FreeSpace>,
         now: Duration,
     ) -> Holding {
-        let held_time =
-            self.interval.saturating_mul(HELD_INTERVALS).clamp(HELD_TIME_MIN, HELD_TIME_MAX);
+        let held_time = self.held_time();
         let due_at = self.progress_at.saturating_add(self.interval);
         self.recent.push_back((now, *history.end()));
         while self.recent.pop_front_if(|(at, _)| *at + held_time < now).is_some() {}
@@ -118,15 +130,17 @@ impl Hold {
             .map(|(_, revision)| *revision)
             .filter(|_| !has_less_than(CRITICAL_RESERVES));
         let needed = self.needs_after.filter(|_| !is_short && now < due_at + STALL_TIME_MAX);
-        let is_hanging = |(reserves, time)| {
-            has_less_than(reserves) && self.upload_at.is_some_and(|at| now >= at + time)
-        };
-        let aborts_requests = self.needs_after.is_some_and(|it| it < *history.start())
-            && HANG_TIMES_MAX.into_iter().any(is_hanging);
+        let has_hung_for = |time| self.upload_at.is_some_and(|at| now >= at + time);
+        let is_hanging = |(reserves, time)| has_less_than(reserves) && has_hung_for(time);
+        let needs_before = |revision| self.needs_after.is_some_and(|it| it < revision);
+        let aborts_requests = (needs_before(*history.start())
+            && HANG_TIMES_MAX.into_iter().any(is_hanging))
+            || (needs_before(self.released) && has_hung_for(held_time));
         if aborts_requests {
             self.upload_at = Some(now);
         }
-        Holding { after: recent.into_iter().chain(needed).min(), aborts_requests }
+        let after = recent.into_iter().chain(needed).min().map(|after| after.max(self.released));
+        Holding { after, aborts_requests }
     }
 }
 
@@ -149,6 +163,16 @@ mod tests {
         assert_eq!(decide(605, 300, 50).after, Some(90));
         assert_eq!(decide(30, 299, 50).after, Some(90));
         assert_eq!(decide(30, 199, 50).after, None);
+    }
+
+    #[test]
+    fn a_release_ends_the_hold_and_an_upload_that_hangs() {
+        let mut hold = Hold::new(Duration::from_secs(5));
+        hold.note(&Event::Needs(7), Duration::ZERO);
+        hold.release(50);
+        let mut decide = |seconds| hold.decide(50..=99, None, Duration::from_secs(seconds));
+        assert_eq!(decide(14), Holding { after: Some(50), aborts_requests: false });
+        assert!(decide(15).aborts_requests);
     }
 
     #[test]

@@ -13,51 +13,61 @@
 //! | module | job |
 //! |---|---|
 //! | `location`, `stores` | the blocking interface of a store; folders, buckets and their credentials |
-//! | `name`, `note`, `timeline`, `lineage` | names; the objects of one cluster; clusters that were restored from each other |
+//! | `name`, `note`, `timeline`, `timelines` | names; the objects of one timeline; all timelines of a location |
+//! | `current` | which timeline is current, and which one a restore takes |
 //! | `part`, `keys`, `changes` | the bytes of an object: frames, encryption, changes |
 //! | `upload`, `retention`, `scrub`, `prune` | writing, merging, reading back and deleting |
-//! | `health`, `sharing`, `hold` | the decisions of every member: is it backed up, does it see the location, what does it keep |
-//! | `plan`, `fetch`, `automatic` | choosing and reading a state |
+//! | `health`, `reach`, `sharing`, `hold` | the decisions of every member: is it backed up, could it upload, does it see the leader's objects, what does it keep |
+//! | `plan`, `fetch`, `automatic` | choosing the objects of a state, reading them, and the restore that needs no operator |
 //!
 //! Only `stores` has a clock, a thread or a socket, so all else runs in the simulation. Every call that takes a location
 //! blocks, and must not be made on a thread of an async runtime.
 
 mod automatic;
 mod changes;
+mod current;
 mod error;
 mod fetch;
 mod health;
 mod hold;
 mod keys;
-mod lineage;
 mod location;
 mod name;
 mod note;
 mod part;
 mod plan;
 mod prune;
+mod reach;
 mod retention;
 mod scrub;
 mod sharing;
 #[cfg(feature = "stores")]
 mod stores;
 mod timeline;
+mod timelines;
 mod upload;
 
-pub use automatic::{AutomaticRestore, BUMP_REVISION};
+pub use automatic::{
+    AutomaticRestore, BUMP_REVISION, Decision, Restored, Takeover, Watch, Watched,
+};
+pub use current::{Choice, Chosen, Conflict, Current, Record, RestoreFlags};
 pub use error::Error;
 pub use fetch::{Fetched, Progress, Selection, fetch, fetch_span};
 pub use health::Health;
 pub use hold::{FreeSpace, Hold, Holding};
 pub use keys::{Identities, Recipients};
-pub use lineage::{Choice, Timelines};
 pub use location::{Location, Store, Upload};
 pub use name::{Dated, Object, Point, Stamp, TimelineId, utc};
 pub use plan::Target;
 pub use prune::Pruning;
+pub use reach::Reach;
 pub use retention::Retention;
 pub use sharing::{Landmark, Sharing};
 #[cfg(feature = "stores")]
 pub use stores::{Access, Executor, open_witness};
 pub use timeline::{Span, Timeline};
-pub use upload::{Done, Event, Job, Saved, Source, UploadOptions, Uploader};
+pub use timelines::Timelines;
+pub use upload::{
+    Done, Event, Job, Saved, Source, UploadOptions, Uploader, heartbeat_interval,
+    list_without_leader,
+};

@@ -83,7 +83,7 @@ impl TimelineId {
     }
 
     /// True for the name of its folder, and for the id of its cluster.
-    pub(crate) fn has_name(self, name: &str) -> bool {
+    pub fn has_name(self, name: &str) -> bool {
         name == self.to_string() || name == self.cluster.to_string()
     }
 
@@ -133,6 +133,14 @@ impl Object {
         let is_within = (self.from.index + 1..self.to.index).contains(&state.index)
             && (self.from.revision..=self.to.revision).contains(&state.revision);
         is_within || (state == self.from && state.index < self.to.index)
+    }
+
+    /// True if its uploader led before a term, and it holds entries from that term's first index on. The two are then of
+    /// different histories. A merged object and that of a follower may hold later terms than their generation says.
+    pub(crate) fn overruns(&self, term: u64, first_index: u64) -> bool {
+        self.kind != Kind::Merged
+            && (1..term).contains(&self.generation)
+            && self.to.index >= first_index
     }
 
     /// The state at its end.

@@ -7,6 +7,7 @@ use std::fmt;
 use bytes::Bytes;
 use kvorum_machine::RestoredFrom;
 use kvorum_types::ClusterId;
+use sha2::{Digest, Sha256};
 
 use crate::error::Error;
 use crate::location::Location;
@@ -14,16 +15,25 @@ use crate::name::{Dated, Object, Point, Stamp, TimelineId, numbers};
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Note {
-    /// The state from which this timeline was restored.
+    /// The state of its parent from which this timeline has begun.
     Origin(RestoredFrom),
-    /// That timeline was restored from this one, and has run beside it.
+    /// Only in locations of older versions: that timeline was restored from this one, and has run beside it.
     Copy(TimelineId),
-    /// A restore has replaced this timeline.
+    /// Only in locations of older versions: a restore has replaced this timeline.
     Heir(Succession),
-    /// This timeline has replaced that one, which was pruned.
+    /// Only in locations of older versions: this timeline has replaced that one, which was pruned.
     Pruned(TimelineId),
     /// The cluster had the leader with this id in this term.
     Leader { term: u64, id: u64 },
+    /// A later leader has taken over from that of this term.
+    Ended { term: u64 },
+    /// The first entry of this term has this index.
+    Began { term: u64, index: u64 },
+    /// At this uptime the timeline had a writer, which gives a sign of life at this interval.
+    Writer { heartbeat_millis: u64, uptime: u64 },
+    /// The writer runs with the `--backup-cluster` of this fingerprint. A note with an `older` timeline says that this
+    /// timeline existed when the writer first ran with the flag. The note without one is written last.
+    Flag { flag: u64, older: Option<TimelineId> },
     /// A member has uploaded here whose first initial member and token have this fingerprint.
     Members(u64),
     /// The cluster still had this state at this time.
@@ -36,7 +46,7 @@ pub(crate) enum Note {
     Damaged(Object),
 }
 
-/// The record that a cluster replaces a timeline. It is void once that timeline has gone on.
+/// The note of version 0.4.0 that a cluster replaces a timeline. It is void once that timeline has gone on.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) struct Succession {
     pub(crate) heir: ClusterId,
@@ -65,6 +75,16 @@ impl Note {
             ("leader", rest) => {
                 let (term, id) = rest.split_once('-')?;
                 Note::Leader { term: term.parse().ok()?, id: hexadecimal(id)? }
+            }
+            ("ended", rest) => Note::Ended { term: rest.parse().ok()? },
+            ("began", rest) => numbers(rest).map(|[term, index]| Note::Began { term, index })?,
+            ("writer", rest) => {
+                let [heartbeat_millis, uptime] = numbers(rest)?;
+                Note::Writer { heartbeat_millis, uptime }
+            }
+            ("flag", rest) => {
+                let (flag, older) = rest.split_once('-').unwrap_or((rest, ""));
+                Note::Flag { flag: hexadecimal(flag)?, older: TimelineId::parse(older) }
             }
             ("heir", rest) => {
                 let (heir, rest) = rest.split_once('-')?;
@@ -102,13 +122,14 @@ impl Note {
 
     /// Writes it, unless it exists.
     pub(crate) fn write(&self, location: &Location, timeline: TimelineId) -> Result<(), Error> {
-        let name = self.name(timeline);
-        match location.store().put(&name, Bytes::new()) {
-            // An append-only bucket refuses to overwrite.
-            Err(Error::Refused(_)) if location.store().size(&name)?.is_some() => Ok(()),
-            written => written,
-        }
+        location.put_once(&self.name(timeline), Bytes::new())
     }
+}
+
+/// Stands for the value of `--backup-cluster` in a name.
+pub(crate) fn flag_fingerprint(value: &str) -> u64 {
+    let digest: [u8; 32] = Sha256::digest(value).into();
+    u64::from_be_bytes(std::array::from_fn(|at| digest[at]))
 }
 
 impl fmt::Display for Note {
@@ -118,6 +139,13 @@ impl fmt::Display for Note {
             Note::Copy(copy) => write!(f, "copy-{copy}"),
             Note::Pruned(pruned) => write!(f, "pruned-{pruned}"),
             Note::Leader { term, id } => write!(f, "leader-{term}-{id:x}"),
+            Note::Ended { term } => write!(f, "ended-{term}"),
+            Note::Began { term, index } => write!(f, "began-{term}-{index}"),
+            Note::Writer { heartbeat_millis, uptime } => {
+                write!(f, "writer-{heartbeat_millis}-{uptime}")
+            }
+            Note::Flag { flag, older: None } => write!(f, "flag-{flag:x}"),
+            Note::Flag { flag, older: Some(older) } => write!(f, "flag-{flag:x}-{older}"),
             Note::Heir(Succession { heir, index, uptime, revision }) => {
                 write!(f, "heir-{heir}-{index}-{uptime}-{revision}")
             }
@@ -140,7 +168,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_names_of_version_1_are_read_and_others_are_passed_over() {
+    fn the_names_of_versions_1_and_2_are_read_and_others_are_passed_over() {
         let parse = |file: &str| Note::parse(TimelineId::default(), file);
         for file in [
             "from-c-d-17",
@@ -151,6 +179,11 @@ mod tests {
             "seen-000000000009-5-1798279500-60",
             "recipients-4-e3b0c44298fc1c14",
             "scrubbed-3600",
+            "ended-3",
+            "began-4-17",
+            "writer-60000-3600",
+            "flag-9d0e",
+            "flag-9d0e-c-d",
             "damaged-full-000000000009-000000000009-5-5-1798279500-60-4",
         ] {
             assert_eq!(parse(file).map(|note| note.to_string()).as_deref(), Some(file));

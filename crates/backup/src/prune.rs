@@ -1,7 +1,7 @@
 //! Removes the folders of earlier clusters, when a person asks for that.
 
+use crate::current::Choice;
 use crate::error::Error;
-use crate::lineage::{Choice, Timelines};
 use crate::location::Location;
 use crate::name::TimelineId;
 use crate::note::Note;
@@ -9,63 +9,51 @@ use crate::part::verify;
 use crate::plan::Target;
 use crate::retention::DAY_SECONDS;
 use crate::timeline::Timeline;
+use crate::timelines::Timelines;
 
-/// A cluster that the kept one has replaced counts as running until that has uploaded for this long without it.
-const REPLACED_SILENT_SECONDS_MIN: u64 = 10 * 60;
+/// A timeline that has ended in the record counts as running until the kept one has uploaded for this long without it.
+const ENDED_SILENT_SECONDS_MIN: u64 = 10 * 60;
 
 /// Any other relative counts as running for this long, since its interval may be long.
 const SILENT_SECONDS_MIN: u64 = DAY_SECONDS;
 
-/// The cluster that stays, and the earlier ones. Unrelated clusters in the same location are in neither.
+/// The timeline that stays, and its relatives. Unrelated clusters in the same location are in neither list.
 #[derive(Debug)]
-pub struct Pruning {
-    /// The chosen cluster.
-    pub kept: Timeline,
-    /// Its relatives that have ended, each before its heir.
-    pub removed: Vec<Timeline>,
-    /// Its relatives that may still run, and other clusters with its id.
-    pub spared: Vec<Timeline>,
-    /// All that it has replaced. `--backup-cluster` may still name them.
-    replaced: Vec<TimelineId>,
+pub struct Pruning<'a> {
+    timelines: &'a Timelines,
+    /// The chosen timeline.
+    pub kept: &'a Timeline,
+    /// Its relatives that have ended, the oldest first.
+    pub removed: Vec<&'a Timeline>,
+    /// Its relatives that may still run, and other timelines with its cluster id.
+    pub spared: Vec<&'a Timeline>,
 }
 
-impl Pruning {
+impl<'a> Pruning<'a> {
     /// Decides, and changes nothing. `now` is in seconds since the Unix epoch.
-    pub fn of(timelines: &Timelines, choice: &Choice, now: u64) -> Result<Pruning, Error> {
-        let kept = timelines.choose(choice)?;
-        let is_related =
-            |one: &Timeline, other: &Timeline| one.descends_from(other) || other.descends_from(one);
-        let relatives = timelines.closure(vec![kept], is_related);
-        let end = |timeline: &Timeline| timeline.end().unwrap_or_default().stamp.seconds;
-        let mut predecessors = with_replaced(timelines, kept);
-        predecessors.retain(|timeline| timeline.id != kept.id);
-        let is_silent = |timeline: &&Timeline| {
-            let is_replaced = predecessors.iter().any(|it| it.id == timeline.id);
-            let least = if is_replaced { REPLACED_SILENT_SECONDS_MIN } else { SILENT_SECONDS_MIN };
-            end(timeline).saturating_add(least) <= end(kept).min(now)
+    pub fn of(timelines: &'a Timelines, choice: &Choice, now: u64) -> Result<Pruning<'a>, Error> {
+        let kept = timelines.choose(choice)?.timeline;
+        let record = timelines.record_preferring(&|ids| ids.contains(&kept.id)).ok();
+        let succession = timelines.replaced_with(kept.id);
+        let is_relative = |timeline: &Timeline| {
+            let ids = timelines.all().iter().map(|it| it.id);
+            let ancestors = ids.filter(|id| timelines.descends_from(kept.id, *id));
+            let mut roots = ancestors.chain(succession.iter().copied());
+            roots.any(|root: TimelineId| timelines.descends_from(timeline.id, root))
         };
-        // A timeline stays as long as one that it has replaced, so that this has its heir.
-        let has_ended =
-            |timeline: &&Timeline| with_replaced(timelines, timeline).iter().all(is_silent);
-        let is_stranger = |timeline: &&Timeline| relatives.iter().all(|it| it.id != timeline.id);
-        let namesakes = timelines
-            .all()
-            .iter()
-            .filter(|it| it.id.cluster == kept.id.cluster)
-            .filter(is_stranger);
-        let others = relatives.iter().copied().filter(|timeline| timeline.id != kept.id);
-        let (mut removed, spared): (Vec<&Timeline>, Vec<&Timeline>) = others.partition(has_ended);
-        // After an interruption, each timeline that is left still has its heir.
-        removed.sort_by_cached_key(|timeline| with_replaced(timelines, timeline).len());
-        Ok(Pruning {
-            kept: kept.clone(),
-            removed: removed.into_iter().cloned().collect(),
-            spared: spared.into_iter().chain(namesakes).cloned().collect(),
-            replaced: predecessors
-                .iter()
-                .flat_map(|timeline| timeline.pruned().chain([timeline.id]))
-                .collect(),
-        })
+        let end = |timeline: &Timeline| timeline.end().map(|end| end.stamp.seconds);
+        let is_silent = |timeline: &Timeline| {
+            let has_ended = record.as_ref().is_some_and(|record| record.has_ended(timeline));
+            let least = if has_ended { ENDED_SILENT_SECONDS_MIN } else { SILENT_SECONDS_MIN };
+            // A timeline without a state is uploading its first one, unless the record says that it has ended.
+            let silent_since = end(timeline).or(has_ended.then_some(0));
+            silent_since
+                .is_some_and(|it| Some(it.saturating_add(least)) <= end(kept).min(Some(now)))
+        };
+        let others = timelines.all().iter().filter(|it| it.id != kept.id);
+        let others = others.filter(|it| is_relative(it) || it.id.cluster == kept.id.cluster);
+        let (removed, spared) = others.partition(|it| is_relative(it) && is_silent(it));
+        Ok(Pruning { timelines, kept, removed, spared })
     }
 
     /// Reads the newest state of the kept cluster back, and then deletes. Foreign files stay.
@@ -74,22 +62,15 @@ impl Pruning {
         let span = self.kept.newest_span().ok_or(Error::Empty)?;
         span.objects().try_for_each(|object| verify(location, object))?;
         if !self.removed.is_empty() {
-            self.replaced
-                .iter()
-                .try_for_each(|id| Note::Pruned(*id).write(location, self.kept.id))?;
+            self.timelines.store_derived_record(location)?;
         }
         self.removed.iter().try_for_each(|timeline| remove(location, timeline))
     }
 }
 
-/// A timeline, and all that it has replaced, directly or not.
-fn with_replaced<'a>(timelines: &'a Timelines, timeline: &'a Timeline) -> Vec<&'a Timeline> {
-    timelines.closure(vec![timeline], |heir, other| timelines.is_heir(heir, other))
-}
-
-/// Notes that show the timeline's place go last, so that an interruption does not leave a cluster without an heir.
+/// The notes that show the timeline's place in the tree go last, so that a prune that was interrupted can be repeated.
 fn remove(location: &Location, timeline: &Timeline) -> Result<(), Error> {
-    let objects = timeline.objects().iter().chain(timeline.damaged()).map(ToString::to_string);
+    let objects = timeline.all_objects().map(ToString::to_string);
     let mut notes = timeline.notes().to_vec();
     notes.sort_by_key(|note| matches!(note, Note::Origin(_) | Note::Heir(_) | Note::Copy(_)));
     for name in objects.chain(notes.iter().map(|note| note.name(timeline.id))) {
@@ -101,44 +82,47 @@ fn remove(location: &Location, timeline: &Timeline) -> Result<(), Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::lineage::tests::{cluster, from, heir, id};
     use crate::name::Object;
     use crate::name::tests::full;
+    use crate::timelines::tests::{cluster, from, id, succession};
+
+    fn clusters(timelines: &[&Timeline]) -> Vec<u64> {
+        timelines.iter().map(|it| it.id.cluster.0).collect()
+    }
 
     #[test]
     fn only_relatives_that_have_ended_go() {
-        let timelines = Timelines::of(vec![
-            cluster(2, [5, 40], &[from(1, 20), heir(3, 40)]),
-            cluster(1, [10, 20], &[heir(2, 20)]),
+        let mut timelines = vec![
+            cluster(1, [10, 20], &[]),
+            cluster(2, [25, 40], &[from(1, 20)]),
             cluster(3, [50, 100_000], &[from(2, 40)]),
+        ];
+        let record = succession(&timelines).record().ok();
+        timelines.extend([
             cluster(4, [60, 70], &[from(1, 10)]),
             cluster(5, [60, 90_000], &[from(1, 10)]),
             cluster(6, [1, 2], &[]),
         ]);
-        let ids =
-            |timelines: &[Timeline]| timelines.iter().map(|it| it.id.cluster.0).collect::<Vec<_>>();
+        let location = Timelines::of(timelines, record);
         let of =
-            |name: &str| Pruning::of(&timelines, &Choice::Named(name.to_owned()), 100_000).unwrap();
-        assert_eq!(ids(&of("3").removed), [1, 4, 2]);
-        assert_eq!(ids(&of("3").spared), [5]);
-        assert_eq!(ids(&of("1").removed), [0; 0]);
-        assert_eq!(of("3").replaced, [id(2), id(1)]);
-        assert!(Pruning::of(&timelines, &Choice::Only, 100_000).is_err());
-        let with_clock_ahead =
-            Pruning::of(&timelines, &Choice::Named("3".to_owned()), 100).unwrap();
-        assert!(with_clock_ahead.removed.is_empty());
+            |name: &str, now| Pruning::of(&location, &Choice::Named(name.into()), now).unwrap();
+        assert_eq!(clusters(&of("3", 100_000).removed), [1, 2, 4]);
+        assert_eq!(clusters(&of("3", 100_000).spared), [5]);
+        assert_eq!(clusters(&of("1", 100_000).removed), [0; 0]);
+        assert!(Pruning::of(&location, &Choice::Current, 100_000).is_err());
+        assert!(of("3", 100).removed.is_empty(), "the clock of the kept cluster was ahead");
     }
 
     #[test]
     fn a_cluster_that_was_just_replaced_and_a_stranger_with_the_same_id_stay() {
+        let mut timelines =
+            vec![cluster(1, [10, 990], &[]), cluster(2, [995, 1000], &[from(1, 990)])];
+        let record = succession(&timelines).record().ok();
         let other = TimelineId { history: 99, ..id(2) };
-        let timelines = Timelines::of(vec![
-            cluster(1, [10, 990], &[heir(2, 990)]),
-            cluster(2, [995, 1000], &[from(1, 990)]),
-            Timeline::new(other, vec![Object { timeline: other, ..full(1) }], Vec::new()),
-        ]);
-        let pruning = Pruning::of(&timelines, &Choice::Named(id(2).to_string()), 100_000).unwrap();
+        timelines.push(Timeline::new(other, vec![Object { timeline: other, ..full(1) }], vec![]));
+        let location = Timelines::of(timelines, record);
+        let pruning = Pruning::of(&location, &Choice::Named(id(2).to_string()), 100_000).unwrap();
         assert!(pruning.removed.is_empty());
-        assert_eq!(pruning.spared.iter().map(|it| it.id).collect::<Vec<_>>(), [id(1), other]);
+        assert_eq!(pruning.spared.iter().map(|it| it.id).collect::<Vec<_>>(), [other, id(1)]);
     }
 }

@@ -3,6 +3,8 @@
 //! Objects may overlap: a deposed leader's beside its successor's, a repeated upload, a merged object beside its sources.
 //! All hold committed entries, so any of them would do. A chain takes the newest generation, which cannot end in a fork.
 
+use std::time::Duration;
+
 use kvorum_machine::RestoredFrom;
 
 use crate::error::Error;
@@ -19,6 +21,25 @@ pub struct Timeline {
     objects: Vec<Object>,
     damaged: Vec<Object>,
     notes: Vec<Note>,
+    /// The objects that a second writer has left here before it noticed the first. They hold another history.
+    strays: Vec<Object>,
+    /// The error if the location does not permit a listing of the folder.
+    pub listing_error: Option<String>,
+}
+
+/// How far a timeline has got. Every sign of life of its writer raises one of the numbers, and no clock is involved.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub(crate) struct End {
+    pub(crate) index: u64,
+    pub(crate) uptime: u64,
+    /// The term of its last leader.
+    pub(crate) term: u64,
+}
+
+impl End {
+    pub(crate) fn exceeds(&self, earlier: &End) -> bool {
+        self.index > earlier.index || self.uptime > earlier.uptime || self.term > earlier.term
+    }
 }
 
 /// A full backup, and the changes that follow it without a gap. Every state in it can be restored.
@@ -58,13 +79,32 @@ impl Timeline {
             .filter_map(|note| if let Note::Damaged(object) = note { Some(object) } else { None })
             .collect();
         let is_damaged = |it: &Object| it.bytes == 0 || noted.iter().any(|other| other.is(it));
+        let beginnings: Vec<(u64, u64)> = notes
+            .iter()
+            .filter_map(|it| {
+                if let Note::Began { term, index } = it { Some((*term, *index)) } else { None }
+            })
+            .collect();
+        let is_stray =
+            |it: &Object| beginnings.iter().any(|(term, index)| it.overruns(*term, *index));
+        let (strays, objects): (_, Vec<Object>) = objects.into_iter().partition(is_stray);
         let (damaged, objects) = objects.into_iter().partition(is_damaged);
-        Timeline { id, objects, damaged, notes }
+        Timeline { id, objects, damaged, notes, strays, listing_error: None }
+    }
+
+    /// A timeline whose folder may not be listed.
+    pub(crate) fn unlisted(id: TimelineId, error: String) -> Timeline {
+        Timeline { id, listing_error: Some(error), ..Timeline::default() }
+    }
+
+    /// False for a folder in which no writer has left a state or a sign of life.
+    pub(crate) fn exists(&self) -> bool {
+        self.end().is_some() || self.heartbeat_interval().is_some() || self.listing_error.is_some()
     }
 
     /// This timeline after uploads and deletions.
     pub(crate) fn changed(&self, added: &[Object], deleted: &[Object]) -> Timeline {
-        let all = self.objects.iter().chain(&self.damaged).chain(added);
+        let all = self.all_objects().chain(added);
         let left = all.filter(|it| !deleted.contains(it));
         Timeline::new(self.id, left.copied().collect(), self.notes.clone())
     }
@@ -80,6 +120,11 @@ impl Timeline {
         &self.objects
     }
 
+    /// All objects in the folder, also those that no restore may use.
+    pub(crate) fn all_objects(&self) -> impl Iterator<Item = &Object> {
+        self.objects.iter().chain(&self.damaged).chain(&self.strays)
+    }
+
     /// The objects that are empty, or were found damaged.
     pub fn damaged(&self) -> &[Object] {
         &self.damaged
@@ -89,7 +134,12 @@ impl Timeline {
         &self.notes
     }
 
-    /// The state from which it was restored.
+    /// The timeline that this one has branched off. It need not be in the same location.
+    pub fn parent(&self) -> Option<TimelineId> {
+        self.origin().map(TimelineId::of)
+    }
+
+    /// The state of its parent from which it has begun.
     pub fn origin(&self) -> Option<RestoredFrom> {
         self.notes
             .iter()
@@ -113,9 +163,17 @@ impl Timeline {
         })
     }
 
-    /// The timelines that it has replaced, and that were pruned.
-    pub(crate) fn pruned(&self) -> impl Iterator<Item = TimelineId> {
-        self.notes.iter().filter_map(|it| if let Note::Pruned(id) = it { Some(*id) } else { None })
+    /// The uptime and the heartbeat interval, in milliseconds, of each writer that has left a note.
+    pub(crate) fn writers(&self) -> impl Iterator<Item = (u64, u64)> {
+        self.notes.iter().filter_map(|note| match *note {
+            Note::Writer { heartbeat_millis, uptime } => Some((uptime, heartbeat_millis)),
+            _ => None,
+        })
+    }
+
+    /// The time between two signs of life of its last writer. None if only versions before 0.5.0 have written here.
+    pub(crate) fn heartbeat_interval(&self) -> Option<Duration> {
+        self.writers().max().map(|(_, millis)| Duration::from_millis(millis))
     }
 
     pub(crate) fn seen(&self) -> impl Iterator<Item = Dated> {
@@ -137,9 +195,23 @@ impl Timeline {
         self.history().pop()
     }
 
+    /// The revision of the state that an upload has ended with at this log index.
+    pub fn revision_at(&self, index: u64) -> Option<i64> {
+        self.history().iter().find(|it| it.point.index == index).map(|it| it.point.revision)
+    }
+
     /// The highest uptime in any name.
     pub(crate) fn uptime(&self) -> u64 {
-        self.history().iter().map(|it| it.stamp.uptime).max().unwrap_or(0)
+        let states = self.history().into_iter().map(|it| it.stamp.uptime);
+        states.chain(self.writers().map(|(uptime, _)| uptime)).max().unwrap_or(0)
+    }
+
+    pub(crate) fn extent(&self) -> End {
+        End {
+            index: self.end().map_or(0, |end| end.point.index),
+            uptime: self.uptime(),
+            term: self.leaders().map(|(term, _)| term).max().unwrap_or(0),
+        }
     }
 
     pub(crate) fn fulls(&self) -> impl DoubleEndedIterator<Item = &Object> {
@@ -148,7 +220,7 @@ impl Timeline {
 
     /// The size of all objects.
     pub fn bytes(&self) -> u64 {
-        self.objects.iter().chain(&self.damaged).map(|it| it.bytes).sum()
+        self.all_objects().map(|it| it.bytes).sum()
     }
 
     /// The longest spans, oldest first.
@@ -163,7 +235,7 @@ impl Timeline {
     }
 
     /// The span from the newest full backup, which an uploader continues.
-    pub(crate) fn newest_span(&self) -> Option<Span> {
+    pub fn newest_span(&self) -> Option<Span> {
         self.fulls().next_back().map(|full| self.span_from(full))
     }
 
@@ -244,6 +316,17 @@ pub(crate) mod tests {
         for next in [changes(20, 30), other] {
             assert_eq!(indexes(&timeline(&[full(10), later, next]).spans()[0]), [10, 20]);
         }
+    }
+
+    #[test]
+    fn an_object_that_a_leader_has_uploaded_beyond_the_end_of_its_term_is_no_part_of_the_timeline()
+    {
+        let later = Object { generation: 2, ..changes(20, 25) };
+        let objects = vec![full(10), changes(10, 20), later, changes(20, 30), full(30)];
+        let timeline =
+            Timeline::new(TimelineId::default(), objects, vec![Note::Began { term: 2, index: 21 }]);
+        assert_eq!(timeline.spans().iter().map(indexes).collect::<Vec<_>>(), [[10, 20, 25]]);
+        assert_eq!(timeline.with_damaged().end(), Some(later.end()));
     }
 
     #[test]

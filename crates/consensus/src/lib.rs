@@ -187,9 +187,9 @@ pub use self::environment::{
 };
 pub use self::leases::TimeToLive;
 pub use self::member::lifecycle::{
-    Directory, Fact, ForgetError, Host, Identity, Inspection, Lobby, MisplacedLog, NotStarted,
-    StartSettings, clear_member_dir, has_member_data, is_cured_by_restart, last_wal_dir,
-    remove_log_files, remove_member_files, start_member,
+    BackupWait, Directory, Fact, ForgetError, Host, Identity, Inspection, Lobby, MisplacedLog,
+    NotStarted, StartSettings, clear_member_dir, has_member_data, is_cured_by_restart,
+    last_wal_dir, remove_log_files, remove_member_files, start_member,
 };
 pub use self::member::offline::{
     Bootstrap, BootstrapError, OldLayoutError, bootstrap_member, salvage, write_old_layout,
@@ -200,7 +200,7 @@ pub use self::member::{
 pub use self::membership::autopilot::Orchestrator;
 pub use self::membership::{MemberChange, MemberChangeError, Reconfiguration};
 pub use self::peers::messages::SnapshotTraffic;
-pub use self::raft::{Leadership, Status};
+pub use self::raft::{Leadership, Status, Takeover, TakeoverError};
 pub use self::reads::Freshness;
 pub use self::storage::{
     ApplyStats, Backup, BackupError, BackupFormat, BackupOptions, MinRate, RepairError,

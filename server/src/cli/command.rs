@@ -108,6 +108,7 @@ fn run_snapshot(action: SnapshotAction) -> ExitCode {
             LocationAction::Dump(prefix) => dump::run(&command, prefix),
             LocationAction::List(output) => location::list(&command, *output),
             LocationAction::Restore(arguments) => location::restore(&command, arguments),
+            LocationAction::SetCurrent => location::set_current(&command),
             LocationAction::Prune { is_confirmed } => location::prune(&command, *is_confirmed),
             LocationAction::Drill => return on_runtime(drill::run(Subject::Location(command))),
         },

@@ -54,8 +54,10 @@ impl Doctor {
 
     /// Waits until a leader has uploaded a full backup and read it back. A new leader is asked again.
     pub(crate) async fn save_backup(&self) -> Result<SaveBackupResponse, LocationError> {
-        let request =
-            ReportRequest { backup_request: rand::random::<u64>().max(1), checks_progress: false };
+        let request = ReportRequest {
+            backup_request: rand::random::<u64>().max(1),
+            ..ReportRequest::default()
+        };
         let patience = UPLOADER_ELECTIONS_MAX * self.election_timeout();
         let mut deadline = Instant::now() + patience;
         while Instant::now() < deadline {

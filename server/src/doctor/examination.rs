@@ -106,9 +106,12 @@ impl Doctor {
         }
     }
 
-    /// The report for a member that asks. The uploader takes its request for a full backup.
+    /// The report for a member that asks. The uploader takes its request for an upload.
     pub(crate) async fn answer(&self, request: ReportRequest) -> Report {
-        let ReportRequest { backup_request, checks_progress } = request;
+        let ReportRequest { backup_request, checks_progress, uploads_now } = request;
+        if uploads_now {
+            self.sources.backups.hurry();
+        }
         if backup_request != 0 && self.sources.metrics.backups.is_uploader.value() == 1 {
             self.sources.backups.request(backup_request);
         }

@@ -27,6 +27,7 @@ use crate::net::busy_poll::BusyPoll;
 use crate::net::certificates::MemberTls;
 use crate::net::sockets::Sockets;
 use crate::storage::{Presence, Storage, guard};
+use crate::tasks::backup_status::BackupStatus;
 use crate::tasks::erasure::Eraser;
 use crate::tasks::revision_times::RevisionTimes;
 use crate::tasks::scrubber::Scrubber;
@@ -129,14 +130,22 @@ fn maintenance(
     let wall_clock = || spec.wall_clock.clone();
     member.reader().store().hash_compactions();
     let usage_log = UsageLog::new(member, catalog.clone(), clock(), wall_clock());
+    let backups = Arc::<BackupStatus>::default();
     Maintenance {
         scrubber: Scrubber::new(member, catalog.clone(), clock(), wall_clock()),
-        eraser: Eraser::new(member, catalog.clone(), usage_log.clone(), clock(), wall_clock()),
+        eraser: Eraser::new(
+            member,
+            catalog.clone(),
+            usage_log.clone(),
+            backups.clone(),
+            clock(),
+            wall_clock(),
+        ),
         usage_log,
         revision_times: RevisionTimes::of(member, catalog, clock(), wall_clock(), &spec.config),
         has_custom_clock: spec.has_custom_clock,
         transport,
-        backups: Arc::default(),
+        backups,
         backup_rate: spec.backup_rate,
     }
 }

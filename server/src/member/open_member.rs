@@ -37,6 +37,8 @@ struct Server<'a> {
     autopilot: Option<Autopilot>,
     tls: PeerTls,
     statefulset: Option<StatefulSet>,
+    #[cfg(feature = "backup")]
+    restorer: super::backups::Restorer,
 }
 
 impl Opening<'_> {
@@ -49,6 +51,8 @@ impl Opening<'_> {
             autopilot: spec.config.autopilot(&sockets.urls.peers),
             tls: self.peer_tls(),
             statefulset: StatefulSet::of(&spec.config)?,
+            #[cfg(feature = "backup")]
+            restorer: super::backups::Restorer::of(self),
         };
         let MemberConfig { name, bootstrap, raft, .. } = &server.config;
         let settings = StartSettings {
@@ -113,6 +117,10 @@ impl Host for Server<'_> {
             clock: Some(spec.clock.clone()),
         };
         let (member, workers) = peer::start(setup).await?;
+        #[cfg(feature = "backup")]
+        if let Some(takeover) = self.restorer.take_takeover() {
+            member.set_takeover(takeover);
+        }
         Ok(Opened { member, workers, transport, is_joining })
     }
 
@@ -162,9 +170,13 @@ impl Host for Server<'_> {
     }
 
     #[cfg(feature = "backup")]
-    async fn restore(&self, identity: &Identity, needs_backup: bool) -> Result<(), String> {
-        let restored = super::backups::restore::run(self.opening, identity, needs_backup).await;
-        restored.map_err(|error| error.to_string())
+    async fn watch_backups(&self, needs_backup: bool) -> Result<(), kvorum_consensus::BackupWait> {
+        self.restorer.watch(needs_backup).await
+    }
+
+    #[cfg(feature = "backup")]
+    async fn restore(&self, identity: &Identity) -> Result<(), String> {
+        self.restorer.restore(identity).await
     }
 
     fn orchestrator(&self) -> Option<&dyn Orchestrator> {

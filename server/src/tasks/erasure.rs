@@ -21,6 +21,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
+use super::backup_status::BackupStatus;
 use super::usage::UsageLog;
 
 /// The interval at which a defragmentation is checked for its end.
@@ -44,6 +45,7 @@ pub(crate) struct Eraser {
     member: CoreMember,
     catalog: Option<Catalog>,
     usage_log: Arc<UsageLog>,
+    backups: Arc<BackupStatus>,
     clock: Clock,
     wall_clock: WallClock,
     /// Locked during an erasure.
@@ -84,12 +86,13 @@ impl Eraser {
         member: &CoreMember,
         catalog: Option<Catalog>,
         usage_log: Arc<UsageLog>,
+        backups: Arc<BackupStatus>,
         clock: Clock,
         wall_clock: WallClock,
     ) -> Arc<Eraser> {
         let member = member.clone();
         let progress = Mutex::default();
-        Arc::new(Eraser { member, catalog, usage_log, clock, wall_clock, progress })
+        Arc::new(Eraser { member, catalog, usage_log, backups, clock, wall_clock, progress })
     }
 
     /// Defragments the store, and returns when the files with compacted data are gone. A member that is behind frees what it
@@ -112,6 +115,7 @@ impl Eraser {
     }
 
     async fn erase_now(&self) -> Result<(), ErasureError> {
+        self.backups.release(self.member.reader().store().compact_revision()).await;
         self.erase_up_to(i64::MAX, Duration::ZERO).await.map(drop)
     }
 

@@ -13,16 +13,13 @@ use super::meter::Meter;
 use super::replay::State;
 use super::second_pass::SecondPass;
 use super::survivors::Survivors;
+use crate::current::{Current, Start};
 use crate::error::Error;
 use crate::keys::Identities;
 use crate::location::Location;
 use crate::name::{Point, TimelineId};
-use crate::note::Note;
 use crate::plan::Target;
-use crate::timeline::Timeline;
-
-/// The number of revisions that an heir without backups is taken to have made.
-const LOST_HEIR_REVISIONS: i64 = 100_000_000;
+use crate::timelines::Timelines;
 
 /// A verified state. Its keys stay in the location, and are downloaded again at each call of [`InitialState::blocks`].
 pub struct Fetched {
@@ -32,8 +29,7 @@ pub struct Fetched {
     pub(super) state: State,
     pub(super) survivors: Survivors,
     pub(super) detours: Vec<Error>,
-    /// The timelines that an heir replaces, as they were listed before the state was read.
-    pub(crate) replaced: Vec<Timeline>,
+    pub(super) listing: Timelines,
 }
 
 impl Fetched {
@@ -62,30 +58,20 @@ impl Fetched {
         &self.detours
     }
 
-    /// Records that the cluster which is made from this state, with its revision raised by `bump`, replaces the chosen one.
-    pub fn record_heir(
-        &self,
-        location: &Location,
-        heir: ClusterId,
-        bump: u64,
-    ) -> Result<(), Error> {
-        let revision = self.revision().saturating_add_unsigned(bump);
-        self.replaced_by(heir).try_for_each(|timeline| {
-            Note::Heir(timeline.succession(heir, revision)).write(location, timeline.id)
-        })
+    /// The location, as it was listed before this state was read.
+    pub fn listing(&self) -> &Timelines {
+        &self.listing
     }
 
-    /// The highest revision that the clusters which an heir would replace may have used.
-    pub fn replaced_revision(&self, heir: ClusterId) -> Option<i64> {
-        let saved = self.replaced_by(heir).filter_map(Timeline::end).map(|end| end.point.revision);
-        let lost =
-            self.replaced_by(heir).filter_map(|timeline| timeline.heirs_first_revision(Some(heir)));
-        saved.chain(lost.map(|first| first.saturating_add(LOST_HEIR_REVISIONS))).max()
-    }
-
-    fn replaced_by(&self, heir: ClusterId) -> impl Iterator<Item = &Timeline> {
-        // The first members of the heir may be running already.
-        self.replaced.iter().filter(move |timeline| timeline.id.cluster != heir)
+    /// The record's entry for a cluster that begins with this state, and with its revision raised by `bump`.
+    pub fn successor(&self, cluster: ClusterId, bump: u64) -> Current {
+        let target = self.fixed_target().unwrap_or(Target::Revision(self.revision()));
+        Current {
+            cluster,
+            history: None,
+            start: Some(Start { parent: self.timeline(), target }),
+            first_revision: self.revision().saturating_add_unsigned(bump),
+        }
     }
 }
 

@@ -24,13 +24,14 @@ use kvorum_catalog::{TimeError, revision_at};
 use self::download::Download;
 use self::meter::Meter;
 use self::replay::{Goal, Replay};
+use crate::current::Choice;
 use crate::error::Error;
 use crate::keys::Identities;
-use crate::lineage::{Choice, Timelines};
 use crate::location::Location;
 use crate::name::Point;
 use crate::plan::{Plan, Target, is_past};
 use crate::timeline::{Span, Timeline};
+use crate::timelines::Timelines;
 
 pub use self::fetched::Fetched;
 pub use self::meter::Progress;
@@ -41,8 +42,8 @@ const ATTEMPTS_MAX: u32 = 3;
 /// The state to read.
 #[derive(Clone, Default)]
 pub struct Selection {
-    /// The cluster.
-    pub cluster: Choice,
+    /// The timeline.
+    pub timeline: Choice,
     /// The time or the revision.
     pub target: Target,
     /// The keys for encrypted objects.
@@ -60,17 +61,17 @@ pub fn fetch(
     progress: Progress,
 ) -> Result<Fetched, Error> {
     let mut attempts = 1..ATTEMPTS_MAX;
-    let (timelines, timeline, plan) = loop {
+    let (listing, (timeline, plan, target)) = loop {
         let found = Timelines::read(location).and_then(|timelines| {
-            let (timeline, plan) =
-                timelines.find(&selection.cluster, selection.target, selection.now)?;
-            Ok((timelines, timeline, plan))
+            let found = timelines.find(&selection.timeline, selection.target, selection.now)?;
+            Ok((timelines, found))
         });
         match found {
             Err(Error::Gone(_) | Error::Missing { .. }) if attempts.next().is_some() => {}
             found => break found?,
         }
     };
+    let selection = &Selection { target, ..selection.clone() };
     let certain = match selection.target {
         Target::Time(_) => Target::Revision(plan.revision_before - 1),
         target => target,
@@ -89,15 +90,15 @@ pub fn fetch(
     let seen = || last_seen(&timeline, state.at, selection.now);
     state.seconds = time.or_else(seen).unwrap_or(state.seconds);
     let detours = download.into_detours();
-    let replaced = timelines.replaced_by_restore(&selection.cluster).into_iter().cloned().collect();
     let location = location.clone();
     let identities = identities.clone();
-    Ok(Fetched { location, identities, meter, state, survivors, detours, replaced })
+    Ok(Fetched { location, identities, meter, state, survivors, detours, listing })
 }
 
 /// Makes the first pass over the state at the end of a span, with exactly the objects of that span.
 pub fn fetch_span(
     location: &Location,
+    listing: &Timelines,
     identities: &Identities,
     span: &Span,
     progress: Progress,
@@ -115,7 +116,7 @@ pub fn fetch_span(
         state,
         survivors,
         detours: Vec::new(),
-        replaced: Vec::new(),
+        listing: listing.clone(),
     })
 }
 

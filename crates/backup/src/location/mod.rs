@@ -9,6 +9,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kvorum_types::ClusterId;
 
 use crate::error::Error;
 use crate::name::TimelineId;
@@ -113,7 +114,74 @@ impl Location {
         self.store.public_object()
     }
 
+    /// Writes an object, unless it exists.
+    pub(crate) fn put_once(&self, name: &str, bytes: Bytes) -> Result<(), Error> {
+        match self.store.put(name, bytes) {
+            // An append-only bucket refuses to overwrite.
+            Err(Error::Refused(_)) if self.store.size(name)?.is_some() => Ok(()),
+            written => written,
+        }
+    }
+
+    /// Deletes the records of a cluster's witness, so that a member of that cluster cannot go on alone. Returns their number.
+    pub fn delete_witness_records(&self, cluster: ClusterId) -> Result<usize, Error> {
+        let prefix = format!("witness-{cluster}-");
+        let mut records = self.store.list("")?;
+        records.retain(|(name, _)| name.starts_with(&prefix));
+        records.iter().try_for_each(|(name, _)| self.store.delete(name))?;
+        Ok(records.len())
+    }
+
     pub(crate) fn store(&self) -> &dyn Store {
         &*self.store
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use std::collections::BTreeMap;
+    use std::sync::Mutex;
+
+    use super::*;
+
+    /// A store for small objects at the top of a location.
+    #[derive(Default)]
+    pub(crate) struct Memory(Mutex<BTreeMap<String, Bytes>>);
+
+    impl Store for Memory {
+        fn folders(&self) -> Result<Vec<String>, Error> {
+            Ok(Vec::new())
+        }
+
+        fn list(&self, _: &str) -> Result<Vec<(String, u64)>, Error> {
+            let objects = self.0.lock().unwrap();
+            Ok(objects.iter().map(|(name, it)| (name.clone(), it.len() as u64)).collect())
+        }
+
+        fn size(&self, name: &str) -> Result<Option<u64>, Error> {
+            Ok(self.0.lock().unwrap().get(name).map(|it| it.len() as u64))
+        }
+
+        fn read(&self, name: &str, _: Range<u64>) -> Result<Bytes, Error> {
+            self.0.lock().unwrap().get(name).cloned().ok_or(Error::Gone(name.to_owned()))
+        }
+
+        fn put(&self, name: &str, bytes: Bytes) -> Result<(), Error> {
+            self.0.lock().unwrap().insert(name.to_owned(), bytes);
+            Ok(())
+        }
+
+        fn begin_upload(&self, _: &str) -> Result<Box<dyn Upload + '_>, Error> {
+            Err(Error::Refused("the object is too large".to_owned()))
+        }
+
+        fn delete(&self, name: &str) -> Result<(), Error> {
+            self.0.lock().unwrap().remove(name);
+            Ok(())
+        }
+
+        fn remove_folder(&self, _: &str) -> Result<(), Error> {
+            Ok(())
+        }
     }
 }

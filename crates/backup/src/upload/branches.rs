@@ -7,9 +7,10 @@
 use kvorum_machine::{Leadership, Pin, RestoredFrom};
 use kvorum_mvcc::Read as _;
 
-use super::source::UploadOptions;
+use super::source::{Event, UploadOptions};
 use crate::error::Error;
-use crate::name::{Point, TimelineId};
+use crate::name::{Object, Point, TimelineId};
+use crate::note::Note;
 use crate::plan::is_past;
 use crate::timeline::Timeline;
 
@@ -18,8 +19,9 @@ const BRANCHES_MAX: u64 = 1 << 16;
 
 /// The folders of one cluster and its branches, as they were listed.
 pub(super) struct Branches {
-    first: TimelineId,
-    restored_from: Option<RestoredFrom>,
+    pub(super) first: TimelineId,
+    /// The state that the first folder continues, after a restore or a force.
+    origin: Option<RestoredFrom>,
     /// Those in use, the newest first.
     timelines: Vec<Timeline>,
 }
@@ -38,7 +40,7 @@ impl Branches {
         let UploadOptions { source, location, .. } = options;
         let pin = source.pin()?;
         let first = TimelineId { cluster: source.cluster(), history: pin.history() };
-        let restored_from = pin.restored_from();
+        let origin = pin.ancestors(first.cluster).first().copied();
         drop(pin);
         let number = |id: &TimelineId| id.history.wrapping_sub(first.history);
         let folders = location.store().folders()?;
@@ -50,7 +52,7 @@ impl Branches {
         let mut timelines: Vec<Timeline> = timelines.collect::<Result<_, _>>()?;
         timelines
             .retain(|timeline| timeline.end().is_some() || timeline.leaders().next().is_some());
-        Ok(Branches { first, restored_from, timelines })
+        Ok(Branches { first, origin, timelines })
     }
 
     /// The timeline that a state continues. None if it has diverged from all, or may have. `now` is in seconds since the Unix epoch.
@@ -73,13 +75,13 @@ impl Branches {
         self.timelines.iter().filter_map(Timeline::end).any(|end| end.point.index >= index)
     }
 
-    /// A folder for a cluster that has diverged from all. It is nobody's heir: the original may run, or come back.
+    /// A timeline for a cluster that has diverged from all. It does not become current: the original may run, or come back.
     pub(super) fn begin(&self) -> Timeline {
         let last = self.timelines.first().map_or(self.first, |timeline| timeline.id);
         tracing::warn!(
             folder = %last,
-            "the backups hold changes that this cluster lacks, as after a return to an older copy of its disks: \
-             continuing in a new folder; set --backup-cluster to the one that counts"
+            "the backups hold changes that this cluster lacks, as after reverted disks or beside a clone: continuing in a \
+             new timeline; run `kvorumctl doctor`"
         );
         Timeline::new(
             TimelineId { history: last.history.wrapping_add(1), ..last },
@@ -91,10 +93,24 @@ impl Branches {
     /// The state from which a timeline was restored. For a branch, that is the beginning of the one before it.
     pub(super) fn origin_of(&self, id: TimelineId) -> Option<RestoredFrom> {
         match id == self.first {
-            true => self.restored_from,
+            true => self.origin,
             false => Some(TimelineId { history: id.history.wrapping_sub(1), ..id }.at(0)),
         }
     }
+}
+
+/// Lists the cluster's timeline for a member that knows no leader, and reports [`Event::Listed`]. The operator then has to choose
+/// between this member's data and the backups. The member may be behind, so the timeline need not match its state.
+pub fn list_without_leader(options: &UploadOptions) -> Result<(), Error> {
+    let branches = Branches::read(options)?;
+    let leaderships = options.source.pin()?.leaderships();
+    let own = branches.timelines.iter().find(|it| !has_other_leaders(&leaderships, it));
+    if let Some(timeline) = own.or(branches.timelines.first()) {
+        // A leader that this member does not know may be a clone's.
+        let is_readable = own.is_some() && options.can_read(timeline);
+        options.source.report(Event::Listed { timeline, is_readable });
+    }
+    Ok(())
 }
 
 /// The timeline must have been listed before the state was pinned.
@@ -108,24 +124,44 @@ fn relation_of(state: Point, leaderships: &[Leadership], timeline: &Timeline) ->
     if end.index > state.index || end.revision > state.revision {
         return Relation::Diverged;
     }
+    if has_other_leaders(leaderships, timeline) {
+        return Relation::Diverged;
+    }
     let Some((term, last_id)) = timeline.leaders().max() else { return Relation::Unknown };
     let Some(at) = leaderships.iter().rposition(|it| it.first.term <= term) else {
         return Relation::Unknown;
     };
     let own = leaderships[at];
-    let is_rival = |(noted, id)| noted == term && own.id != 0 && id != 0 && id != own.id;
     // A copy that was made during that term has ended it earlier.
     let next_index = leaderships.get(at + 1).map_or(u64::MAX, |next| next.first.index);
     let (led, others): (Vec<&_>, Vec<&_>) =
         timeline.objects().iter().partition(|it| it.generation <= term);
     let led_index = led.iter().map(|it| it.to.index).max().unwrap_or(0);
-    if own.first.term != term || timeline.leaders().any(is_rival) || led_index >= next_index {
+    if led_index >= next_index {
         return Relation::Diverged;
     }
     match own.id != 0 && last_id != 0 && others.iter().all(|it| it.to.index <= led_index) {
         true => Relation::Same,
         false => Relation::Unknown,
     }
+}
+
+/// True if the timeline shows a leader that the cluster has not had, or that has led for longer there than here.
+fn has_other_leaders(leaderships: &[Leadership], timeline: &Timeline) -> bool {
+    let Some((oldest, newest)) = leaderships.first().zip(leaderships.last()) else { return false };
+    let is_other = |(term, id): (u64, u64)| {
+        let is_same =
+            |it: &Leadership| it.first.term == term && (it.id == id || it.id == 0 || id == 0);
+        term >= oldest.first.term && !leaderships.iter().any(is_same)
+    };
+    let ends_own_term =
+        |note: &Note| matches!(note, Note::Ended { term } if *term >= newest.first.term);
+    let overruns = |object: &Object| {
+        leaderships.iter().any(|it| object.overruns(it.first.term, it.first.index))
+    };
+    timeline.leaders().any(is_other)
+        || timeline.notes().iter().any(ends_own_term)
+        || timeline.objects().iter().any(overruns)
 }
 
 /// True if the cluster has written a timeline's last revision after that was saved, unless a clock that was ahead has dated it.
@@ -142,9 +178,7 @@ mod tests {
     use kvorum_types::Position;
 
     use super::*;
-    use crate::name::Object;
     use crate::name::tests::{changes, full};
-    use crate::note::Note;
 
     /// The relation to a timeline that the leader with id 7 has continued up to index 20, in term 2.
     fn relation_at(index: u64, leaderships: &[[u64; 3]], more: &[Object]) -> Relation {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use kvorum_machine::Pin;
 
+use super::claim;
 use super::maintenance::{Maintenance, Progress};
 use super::read_back::read_back;
 use super::source::{Event, UploadOptions};
@@ -114,6 +115,7 @@ impl FullBackup {
             }
             Ok(())
         })?;
+        claim::check(&options, object.timeline, object.generation)?;
         tracing::info!(
             revision = object.to.revision,
             bytes = object.bytes,

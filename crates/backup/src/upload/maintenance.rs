@@ -11,13 +11,13 @@ use super::notes;
 use super::read_back::Suspects;
 use super::source::{Event, UploadOptions};
 use crate::error::Error;
-use crate::lineage::Timelines;
 use crate::name::{Dated, Kind, Object};
 use crate::note::Note;
 use crate::part::Parts;
 use crate::retention::DAY_SECONDS;
 use crate::scrub;
 use crate::timeline::Timeline;
+use crate::timelines::Timelines;
 
 /// The number of objects that are merged into one: five minutes by default.
 pub(super) const MERGED_COUNT: usize = 60;
@@ -55,6 +55,10 @@ pub(super) struct Progress {
     verified: Vec<(Object, u64)>,
     suspects: Suspects,
     rounds_without_deletions: u32,
+    /// The copies of the record that a newer one has replaced.
+    obsolete_records: Vec<String>,
+    /// True if the last round has found a conflict that the operator is expected to settle.
+    pub(super) has_conflict: bool,
 }
 
 /// The outcome of the work that went on after a failure.
@@ -68,13 +72,15 @@ struct Failures {
 impl Maintenance {
     pub(super) fn run(&mut self) -> Result<(), Error> {
         let mut failures = Failures::default();
+        if let Err(error) = self.keep_record() {
+            failures.first = Some(error);
+        }
         self.scrub(&mut failures)?;
         self.merge_small_objects(&mut failures)?;
         match self.progress.rounds_without_deletions.checked_sub(1) {
             Some(rounds) => self.progress.rounds_without_deletions = rounds,
             None => self.clean_up(&mut failures)?,
         }
-        self.mark_copies()?;
         failures.first.map_or(Ok(()), Err)
     }
 
@@ -177,6 +183,8 @@ impl Maintenance {
         self.delete_expired(failures)?;
         let obsolete = notes::obsolete(&self.timeline);
         self.delete(obsolete.iter().map(|note| note.name(self.timeline.id)), failures)?;
+        let records = std::mem::take(&mut self.progress.obsolete_records);
+        self.delete(records.into_iter(), failures)?;
         if failures.refused_count > 0 {
             self.progress.rounds_without_deletions = REFUSAL_ROUNDS;
         }
@@ -256,17 +264,22 @@ impl Maintenance {
         Ok(gone)
     }
 
-    /// Marks the clusters that were restored from this one: it still runs, so they are no heirs.
-    fn mark_copies(&self) -> Result<(), Error> {
+    /// Compares this timeline with the others, and renews the record if this timeline is current.
+    fn keep_record(&mut self) -> Result<(), Error> {
         let UploadOptions { source, location, .. } = &*self.options;
-        let timelines = Timelines::read_except(location, &self.timeline)?;
-        for copy in timelines.children(&self.timeline).filter(|_| source.confirm(self.generation)) {
-            Note::Copy(copy.id).write(location, self.timeline.id)?;
-            tracing::warn!(
-                copy = %copy.id,
-                "a cluster that was restored from this one uses the same backup location: a restore now needs \
-                 --backup-cluster; if that one has replaced this cluster, stop this one, and else give it a location of its own"
-            );
+        let timelines = Timelines::read_beside(location, Some(&self.timeline))?;
+        let conflict = timelines.conflict_of(self.timeline.id);
+        source.report(Event::Compared(conflict.as_ref()));
+        self.progress.has_conflict = conflict.is_some_and(|it| !it.is_shared);
+        notes::write_flag(&self.options, &self.timeline, &timelines)?;
+        timelines.store_derived_record(location)?;
+        let record = timelines.stored_record().ok().flatten();
+        let current = record.and_then(|record| record.current_timeline(&timelines));
+        let full =
+            current.filter(|it| it.id == self.timeline.id).and_then(|it| it.fulls().next_back());
+        if let Some(full) = full {
+            self.progress.obsolete_records =
+                timelines.stored.renew(location, full.stamp.seconds)?;
         }
         Ok(())
     }

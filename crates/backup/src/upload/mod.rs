@@ -7,10 +7,11 @@
 //! | when | a step also |
 //! |---|---|
 //! | every 12 intervals | notes that the cluster still has its state, and reads a byte of the newest full backup |
-//! | every 60 intervals | lists the folder, and begins the maintenance |
+//! | every 60 intervals | lists the folder, and begins the maintenance, which also renews the record of the current timeline |
 
 mod branches;
 mod chain;
+mod claim;
 mod job;
 mod maintenance;
 mod notes;
@@ -19,6 +20,7 @@ mod session;
 mod source;
 mod uploader;
 
+pub use self::branches::list_without_leader;
 pub use self::job::{Done, Job};
-pub use self::source::{Event, Saved, Source, UploadOptions};
+pub use self::source::{Event, Saved, Source, UploadOptions, heartbeat_interval};
 pub use self::uploader::Uploader;

@@ -1,42 +1,38 @@
 //! Keeps the notes that describe an uploader's folder.
 
-use kvorum_machine::{Pin, RestoredFrom};
+use kvorum_machine::RestoredFrom;
 
 use super::source::UploadOptions;
 use crate::error::Error;
-use crate::lineage::Timelines;
-use crate::name::Dated;
-use crate::note::Note;
+use crate::name::{Dated, TimelineId};
+use crate::note::{Note, flag_fingerprint};
 use crate::timeline::Timeline;
+use crate::timelines::Timelines;
 
-/// Writes the record that version 0.3.0 did not, while the timeline can still be told from those of later versions.
-pub(super) fn record_older_heir(options: &UploadOptions, timeline: &Timeline) -> Result<(), Error> {
-    if !timeline.is_of_version_0_3() || timeline.origin().is_none() {
+/// Shows that a timeline has a writer at this uptime, even if it has no state to save yet.
+pub(super) fn write_writer(
+    options: &UploadOptions,
+    timeline: TimelineId,
+    uptime: u64,
+) -> Result<(), Error> {
+    let heartbeat_millis = options.heartbeat_interval().as_millis().try_into().unwrap_or(u64::MAX);
+    Note::Writer { heartbeat_millis, uptime }.write(&options.location, timeline)
+}
+
+/// Notes the other timelines that exist when a cluster first runs with its `--backup-cluster`.
+pub(super) fn write_flag(
+    options: &UploadOptions,
+    own: &Timeline,
+    all: &Timelines,
+) -> Result<(), Error> {
+    let Some(flag) = options.named_cluster.as_deref().map(flag_fingerprint) else { return Ok(()) };
+    if own.notes().contains(&Note::Flag { flag, older: None }) {
         return Ok(());
     }
-    let timelines = Timelines::read(&options.location)?;
-    let Some(replaced) = timelines.predecessor(timeline) else { return Ok(()) };
-    let revision = timeline.history().first().map_or(0, |first| first.point.revision);
-    Note::Heir(replaced.succession(timeline.id.cluster, revision))
-        .write(&options.location, replaced.id)
-}
-
-/// The term of a state, and the id of its leader; 0 if that is unknown.
-pub(super) fn leader_of(pin: &Pin) -> (u64, u64) {
-    let term = pin.position().term;
-    (term, pin.leaderships().last().filter(|it| it.first.term == term).map_or(0, |it| it.id))
-}
-
-/// Notes a leader, before any state of its term is uploaded.
-pub(super) fn write_leader(
-    options: &UploadOptions,
-    timeline: &Timeline,
-    (term, id): (u64, u64),
-) -> Result<(), Error> {
-    match timeline.leaders().any(|(noted, _)| noted >= term) {
-        true => Ok(()),
-        false => Note::Leader { term, id }.write(&options.location, timeline.id),
-    }
+    let others = all.all().iter().map(|it| it.id).filter(|id| *id != own.id).map(Some);
+    others
+        .chain([None])
+        .try_for_each(|older| Note::Flag { flag, older }.write(&options.location, own.id))
 }
 
 /// Writes the notes that a timeline lacks. Returns the first generation that has used the present recipients.
@@ -46,10 +42,6 @@ pub(super) fn write_missing(
     origin: Option<RestoredFrom>,
     generation: u64,
 ) -> Result<u64, Error> {
-    let leader = leader_of(&options.source.pin()?);
-    if leader.0 == generation {
-        write_leader(options, timeline, leader)?;
-    }
     let fingerprint = options.recipients.fingerprint();
     let since = match timeline.recipients() {
         Some((since, known)) if known == fingerprint => since,
@@ -88,6 +80,9 @@ pub(super) fn obsolete(timeline: &Timeline) -> Vec<Note> {
     let recipients = timeline.recipients();
     let scrubbed = scrubbed(timeline);
     let last_term = timeline.leaders().map(|(term, _)| term).max();
+    let last_writer = timeline.writers().max();
+    let generations = timeline.all_objects().map(|it| it.generation);
+    let oldest_generation = generations.filter(|it| *it > 0).min().unwrap_or(0);
     let is_obsolete = |note: &&Note| match **note {
         Note::Seen(dated) => !needed.contains(&&dated),
         Note::Recipients { generation, fingerprint } => {
@@ -96,9 +91,14 @@ pub(super) fn obsolete(timeline: &Timeline) -> Vec<Note> {
         Note::Scrubbed(uptime) => Some(uptime) != scrubbed,
         Note::Damaged(object) => timeline.damaged().iter().all(|it| !it.is(&object)),
         Note::Leader { term, .. } => Some(term) != last_term,
-        Note::Origin(_) | Note::Copy(_) | Note::Heir(_) | Note::Pruned(_) | Note::Members(_) => {
-            false
+        // While objects of a leader remain, that leader may continue them, and has to find these notes.
+        Note::Ended { term } => term < oldest_generation,
+        Note::Began { term, .. } => term < oldest_generation,
+        Note::Writer { heartbeat_millis, uptime } => {
+            Some((uptime, heartbeat_millis)) != last_writer
         }
+        Note::Origin(_) | Note::Members(_) | Note::Flag { .. } => false,
+        Note::Copy(_) | Note::Heir(_) | Note::Pruned(_) => false,
     };
     timeline.notes().iter().filter(is_obsolete).copied().collect()
 }

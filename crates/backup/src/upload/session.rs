@@ -7,8 +7,9 @@ use kvorum_catalog::SETBACK_SECONDS_MAX;
 use kvorum_machine::{Pin, RestoredFrom};
 use kvorum_mvcc::Read as _;
 
-use super::branches::{Branches, Relation, relation};
+use super::branches::Branches;
 use super::chain::Chain;
+use super::claim::{self, Leader, claim};
 use super::job::{FullBackup, Job, JobKind, Outcome, Work};
 use super::maintenance::{Maintenance, Progress};
 use super::notes;
@@ -18,6 +19,7 @@ use crate::error::Error;
 use crate::name::{Dated, Kind, Object, Point, Stamp, TimelineId};
 use crate::note::Note;
 use crate::timeline::Timeline;
+use crate::timelines::Timelines;
 
 /// The generation of a member that does not lead. A chain takes its objects only where there are no others.
 const NO_GENERATION: u64 = 0;
@@ -29,6 +31,10 @@ pub(super) struct Session {
     options: Arc<UploadOptions>,
     generation: u64,
     timeline: TimelineId,
+    /// The history of the cluster when this session began. A force gives the cluster another, and so a new timeline.
+    history: u64,
+    /// True if the cluster has another history by now.
+    pub(super) is_outdated: bool,
     origin: Option<RestoredFrom>,
     /// The first generation that has used the present recipients.
     recipients_since: u64,
@@ -50,6 +56,7 @@ pub(super) struct Session {
     /// Times of the monotonic clock from which these are due.
     listing_from: Duration,
     heartbeat_from: Duration,
+    writer_note_from: Duration,
     full_from: Duration,
 }
 
@@ -66,17 +73,29 @@ struct Capture {
 impl Session {
     /// Finds the end of the cluster's timeline.
     pub(super) fn open(options: &Arc<UploadOptions>, generation: u64) -> Result<Session, Error> {
+        let UploadOptions { source, location, .. } = &**options;
+        let confirm = || source.confirm(generation).then_some(()).ok_or(Error::Cancelled);
+        // A forced member leads before it has applied the force, which changes the name of its timeline.
+        confirm()?;
         let branches = Branches::read(options)?;
         // All that was listed is older than a state that is pinned after this.
-        if !options.source.confirm(generation) {
+        confirm()?;
+        let pin = source.pin()?;
+        let leader = Leader::of(&pin);
+        if pin.position().term != generation || pin.history() != branches.first.history {
             return Err(Error::Cancelled);
         }
-        let own = branches.own(&options.source.pin()?, options.source.unix_seconds());
+        let own = branches.own(&pin, source.unix_seconds());
+        drop(pin);
         let timeline = own.unwrap_or_else(|| branches.begin());
-        notes::record_older_heir(options, &timeline)?;
-        let mut session = Session::at_end_of(&timeline, options, generation);
+        // Notes of this version would change what follows from those of older versions.
+        Timelines::read_beside(location, Some(&timeline))?.store_derived_record(location)?;
+        let timeline = claim(options, timeline, leader)?;
+        let mut session =
+            Session::at_end_of(&timeline, options, generation, branches.first.history);
         session.origin = branches.origin_of(timeline.id);
         session.take_listing(timeline)?;
+        session.compare()?;
         let url = options.location.url();
         tracing::info!(url, folder = %session.timeline, generation, "this member uploads the backups now");
         Ok(session)
@@ -94,23 +113,36 @@ impl Session {
             return Ok(());
         }
         drop(pin);
-        let mut session = Session::at_end_of(&timeline, options, NO_GENERATION);
+        let mut session =
+            Session::at_end_of(&timeline, options, NO_GENERATION, branches.first.history);
         let capture = session.capture_after(|| false)?;
         session.drop_compacted_chain(&capture.pin);
         let has_own_keys = |(_, known)| known == options.recipients.fingerprint();
-        if session.chain.is_none() || !timeline.recipients().is_none_or(has_own_keys) {
+        let has_same_history = capture.pin.history() == session.history;
+        if !has_same_history
+            || session.chain.is_none()
+            || !timeline.recipients().is_none_or(has_own_keys)
+        {
             return Err(needs_leader());
         }
-        notes::record_older_heir(options, &timeline)?;
-        notes::write_leader(options, &timeline, notes::leader_of(&capture.pin))?;
+        let location = &options.location;
+        Timelines::read_beside(location, Some(&timeline))?.store_derived_record(location)?;
+        claim(options, timeline, Leader::of(&capture.pin))?;
         session.upload_changes(capture, false).map(drop)
     }
 
-    fn at_end_of(timeline: &Timeline, options: &Arc<UploadOptions>, generation: u64) -> Session {
+    fn at_end_of(
+        timeline: &Timeline,
+        options: &Arc<UploadOptions>,
+        generation: u64,
+        history: u64,
+    ) -> Session {
         Session {
             options: options.clone(),
             generation,
             timeline: timeline.id,
+            history,
+            is_outdated: false,
             origin: None,
             recipients_since: 0,
             uptime: timeline.uptime(),
@@ -124,6 +156,7 @@ impl Session {
             full_uptime: None,
             listing_from: Duration::ZERO,
             heartbeat_from: Duration::ZERO,
+            writer_note_from: Duration::ZERO,
             full_from: Duration::ZERO,
         }
     }
@@ -143,7 +176,7 @@ impl Session {
     pub(super) fn last_step(&mut self) -> Result<(), Error> {
         // The changes go first: without a quorum, a confirmation takes until its time limit.
         let capture = self.capture_after(|| false)?;
-        if capture.pin.position().term != self.generation {
+        if capture.pin.position().term != self.generation || capture.pin.history() != self.history {
             return Session::append_alone(&self.options);
         }
         self.drop_compacted_chain(&capture.pin);
@@ -183,6 +216,11 @@ impl Session {
             }
             Outcome::FreeSpace(_) => self.listed = None,
             Outcome::Maintenance { progress, has_found_damage } => {
+                // The doctor's finding should end soon after the operator has settled the conflict.
+                if progress.has_conflict {
+                    let soon = self.options.source.now() + self.options.heartbeat_interval();
+                    self.listing_from = self.listing_from.min(soon);
+                }
                 self.progress = progress;
                 if has_found_damage {
                     self.listing_from = Duration::ZERO;
@@ -215,7 +253,8 @@ impl Session {
         let had_chain = self.chain.is_some();
         let capture = self.capture()?;
         // A state of another term would not sort with this generation.
-        if capture.pin.position().term != self.generation {
+        self.is_outdated = capture.pin.history() != self.history;
+        if capture.pin.position().term != self.generation || self.is_outdated {
             return Ok(None);
         }
         self.drop_compacted_chain(&capture.pin);
@@ -225,6 +264,9 @@ impl Session {
             may_begin_full && is_current && self.full_uptime < Some(state.stamp.uptime);
         let Some(chain) = &self.chain else {
             listed?;
+            if is_current && now >= self.writer_note_from {
+                self.write_writer()?;
+            }
             if had_chain || !may_begin_full {
                 return Ok(None);
             }
@@ -266,7 +308,7 @@ impl Session {
         let source = &self.options.source;
         let asked = source.unix_seconds();
         let at = source.now();
-        let uptime = self.uptime + at.saturating_sub(self.began_at).as_secs();
+        let uptime = self.uptime_at(at);
         let is_current = confirm();
         let pin = source.pin()?;
         let point = Point { index: pin.position().index, revision: pin.view().revision() };
@@ -277,6 +319,10 @@ impl Session {
         let seconds = Some(known.max(written.unwrap_or(0))).filter(|it| *it > 0).unwrap_or(asked);
         let state = Dated { point, stamp: Stamp { seconds, uptime } };
         Ok(Capture { pin, state, is_current, at })
+    }
+
+    fn uptime_at(&self, now: Duration) -> u64 {
+        self.uptime + now.saturating_sub(self.began_at).as_secs()
     }
 
     /// Continues the chain. With `is_full_due` that gets an object even without a change, and the pin is returned.
@@ -300,6 +346,7 @@ impl Session {
             let Some(chain) = &mut self.chain else { return Ok(None) };
             chain.baseline = None;
             chain.changes_bytes += self.options.upload(&object, |body| changes.write(body))?.bytes;
+            claim::check(&self.options, self.timeline, self.generation)?;
             chain.end = state.point;
             chain.baseline = Some(baseline);
             self.saved_seconds = state.stamp.seconds;
@@ -317,9 +364,28 @@ impl Session {
         let Some(chain) = &self.chain else { return Ok(()) };
         Note::Seen(Dated { point: chain.end, stamp })
             .write(&self.options.location, self.timeline)?;
+        claim::check(&self.options, self.timeline, self.generation)?;
         self.saved_seconds = stamp.seconds;
         self.heartbeat_from = self.options.source.now() + self.options.heartbeat_interval();
         Ok(())
+    }
+
+    /// The sign of life of a writer that has no chain. Its first full backup may take hours.
+    fn write_writer(&mut self) -> Result<(), Error> {
+        let now = self.options.source.now();
+        notes::write_writer(&self.options, self.timeline, self.uptime_at(now))?;
+        self.writer_note_from = now + self.options.heartbeat_interval();
+        Ok(())
+    }
+
+    /// Tells the member at once whether its timeline is current. Later the maintenance does, which needs a full backup.
+    fn compare(&self) -> Result<(), Error> {
+        let UploadOptions { source, location, .. } = &*self.options;
+        let timelines = Timelines::read(location)?;
+        source.report(Event::Compared(timelines.conflict_of(self.timeline).as_ref()));
+        timelines.store_derived_record(location)?;
+        let own = timelines.get(self.timeline);
+        own.map_or(Ok(()), |own| notes::write_flag(&self.options, own, &timelines))
     }
 
     /// Reads a byte of the full backup. A location may list and take objects, and return none: without the permission to
@@ -335,19 +401,14 @@ impl Session {
         // A listing cannot tell that an object has lost its end.
         self.look_for_full()?;
         let timeline = Timeline::read(&self.options.location, self.timeline)?;
-        // A leader that was deposed finds its successor's objects.
-        let source = &self.options.source;
-        let has_diverged =
-            || Ok::<_, Error>(relation(&source.pin()?, &timeline) == Relation::Diverged);
-        if has_diverged()? && source.confirm(self.generation) && has_diverged()? {
-            return Err(Error::Diverged(self.timeline));
-        }
+        claim::require_own(&self.options, &timeline, self.generation)?;
         self.take_listing(timeline)
     }
 
     /// Compares the chain with the folder: somebody may have deleted objects, or the maintenance has found damage.
     fn take_listing(&mut self, timeline: Timeline) -> Result<(), Error> {
-        self.options.source.report(Event::Listed(&timeline));
+        let is_readable = self.options.can_read(&timeline);
+        self.options.source.report(Event::Listed { timeline: &timeline, is_readable });
         if let Some(chain) = &mut self.chain {
             match timeline.newest_span() {
                 Some(span) if span.end.point.index >= chain.end.index => {
@@ -362,11 +423,25 @@ impl Session {
                 span => self.break_chain(span.map_or(0, |span| span.end.point.revision)),
             }
         }
+        // A bucket that expires objects by their age takes the notes too.
+        let is_claimed = timeline.leaders().any(|(term, _)| term >= self.generation);
+        let timeline = if is_claimed { timeline } else { self.claim_again(timeline)? };
+        if timeline.heartbeat_interval() != Some(self.options.heartbeat_interval()) {
+            self.write_writer()?;
+        }
         self.recipients_since =
             notes::write_missing(&self.options, &timeline, self.origin, self.generation)?;
         self.listed = Some(timeline);
         self.listing_from = self.options.source.now() + self.options.listing_interval();
         Ok(())
+    }
+
+    fn claim_again(&self, timeline: Timeline) -> Result<Timeline, Error> {
+        let leader = Leader::of(&self.options.source.pin()?);
+        match leader.term == self.generation {
+            true => claim(&self.options, timeline, leader),
+            false => Err(Error::Cancelled),
+        }
     }
 
     fn look_for_full(&mut self) -> Result<(), Error> {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use kvorum_machine::Pin;
 use kvorum_types::ClusterId;
 
+use crate::current::Conflict;
 use crate::error::Error;
 use crate::keys::Recipients;
 use crate::location::Location;
@@ -55,8 +56,15 @@ pub trait Source: Send + Sync {
 pub enum Event<'a> {
     /// This member has become the uploader, or is that no longer.
     Leads(bool),
-    /// The folder of the cluster holds this.
-    Listed(&'a Timeline),
+    /// The folder of the cluster was listed.
+    Listed {
+        /// Its content.
+        timeline: &'a Timeline,
+        /// True if a read of its newest full backup has just succeeded.
+        is_readable: bool,
+    },
+    /// The other timelines and the record were listed. None if a restore would take this cluster's timeline.
+    Compared(Option<&'a Conflict>),
     /// The changes after this revision are still to be uploaded.
     Needs(i64),
     /// The location can restore the current state.
@@ -97,6 +105,8 @@ pub struct UploadOptions {
     pub source: Arc<dyn Source>,
     /// The fingerprint of its first initial member and token, which outlast the loss of all disks.
     pub members_fingerprint: u64,
+    /// The value of `--backup-cluster`, if the member would restore itself from this location.
+    pub named_cluster: Option<String>,
     /// The place of the objects.
     pub location: Arc<Location>,
     /// The keys to which they are encrypted.
@@ -110,16 +120,18 @@ pub struct UploadOptions {
 impl UploadOptions {
     /// The time between two notes that the cluster still has its state.
     pub fn heartbeat_interval(&self) -> Duration {
-        self.intervals(HEARTBEAT_INTERVALS, HEARTBEAT_TIME_MAX)
+        heartbeat_interval(self.interval)
     }
 
     /// The time between two listings.
     pub fn listing_interval(&self) -> Duration {
-        self.intervals(LISTING_INTERVALS, LISTING_TIME_MAX)
+        intervals(self.interval, LISTING_INTERVALS, LISTING_TIME_MAX)
     }
 
-    fn intervals(&self, count: u32, time_max: Duration) -> Duration {
-        self.interval.saturating_mul(count).min(time_max).max(self.interval)
+    /// Reads a byte of the newest full backup of a timeline. False if there is none.
+    pub(super) fn can_read(&self, timeline: &Timeline) -> bool {
+        let read = |full: &Object| self.location.store().read(&full.to_string(), 0..1);
+        timeline.fulls().next_back().is_some_and(|full| read(full).is_ok())
     }
 
     pub(super) fn report_failure(&self, error: &Error) {
@@ -139,4 +151,13 @@ impl UploadOptions {
         part::write(&mut writer, object, &self.recipients, body)?;
         Ok(Object { bytes: writer.finish()?, ..*object })
     }
+}
+
+/// The time between two signs of life of a writer that uploads its changes at this interval.
+pub fn heartbeat_interval(interval: Duration) -> Duration {
+    intervals(interval, HEARTBEAT_INTERVALS, HEARTBEAT_TIME_MAX)
+}
+
+fn intervals(interval: Duration, count: u32, time_max: Duration) -> Duration {
+    interval.saturating_mul(count).min(time_max).max(interval)
 }

@@ -118,6 +118,11 @@ impl Uploader {
         self.step_from = Duration::ZERO;
     }
 
+    /// Makes the next step due at once.
+    pub fn hurry(&mut self) {
+        self.step_from = Duration::ZERO;
+    }
+
     /// Uploads what the location lacks, before the member stops. It need not lead.
     pub fn upload_rest(&mut self) -> Result<(), Error> {
         if self.session.is_none()
@@ -125,9 +130,14 @@ impl Uploader {
         {
             self.session = Session::open(&self.options, generation).ok();
         }
-        match &mut self.session {
+        let uploaded = match &mut self.session {
             Some(session) => session.last_step(),
             None => Session::append_alone(&self.options),
+        };
+        match uploaded {
+            // A later leader has taken the timeline over, and uploads the rest.
+            Err(Error::Cancelled) => Ok(()),
+            uploaded => uploaded,
         }
     }
 
@@ -160,7 +170,9 @@ impl Uploader {
             Some(session) => session,
             none => none.insert(Session::open(&self.options, generation)?),
         };
-        session.step(self.running, &mut self.requests)
+        let stepped = session.step(self.running, &mut self.requests);
+        self.session.take_if(|session| session.is_outdated);
+        stepped
     }
 
     fn is_urgent(&self) -> bool {

@@ -112,6 +112,11 @@ impl<E: Environment> Elections<E> {
                 their_sync_time = ?self.health.candidacies.of(to).sync_time.unwrap_or_default(),
                 "this leader's syncs are much slower than its followers': transferring the leadership; check the disk"
             ),
+            Reason::NoUploads => tracing::warn!(
+                %to,
+                "this leader cannot reach the backup location, and a follower can: transferring the leadership; check this \
+                 member's network and credentials"
+            ),
             Reason::Priority => {
                 tracing::info!(%to, "a voter with a higher priority keeps up: it is to lead");
             }

@@ -253,7 +253,7 @@ pub enum FatalError {
         /// The vote, run or entry that is missing on the disk.
         what: String,
     },
-    /// A member with autopilot and an unused log has found no quorum of the members that it was to join.
+    /// A member with autopilot has found no quorum of the members that it was to join, and has served no client.
     #[error("no quorum has recorded this member's first start")]
     NotAdmitted,
     /// `--force-new-cluster` was given, but this member did not become the only one.

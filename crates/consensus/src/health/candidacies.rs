@@ -20,6 +20,8 @@ pub(crate) struct Candidacies {
     reported: Mutex<BTreeMap<MemberId, Candidacy>>,
     syncs: Mutex<Syncs>,
     declines_until: Mutex<Duration>,
+    /// See [`Candidacy::can_upload`].
+    pub(crate) can_upload: Mutex<Option<bool>>,
 }
 
 #[derive(Default)]
@@ -75,6 +77,7 @@ impl<E: Environment> Health<E> {
             sync_time: self.candidacies.sync_time(),
             declines: has_had_fault || is_stopping || self.is_disk_full(),
             is_cut_off: !self.reaches_quorum(),
+            can_upload: *self.candidacies.can_upload.lock(),
         }
     }
 

@@ -103,7 +103,8 @@ impl<E: Environment> Leases<E> {
         if let Some(previous) = previous {
             drop(previous.await);
         }
-        if is_answered {
+        // No client can send a keep-alive to a restored cluster that does not serve yet.
+        if is_answered && !self.raft.attempt.is_pending() {
             self.deadlines.confirm(covered);
         }
     }

@@ -7,6 +7,7 @@ use kvorum_policy::membership::placement::Placement;
 use super::handle::Member;
 use crate::environment::Environment;
 use crate::membership::autopilot::Orchestrator;
+use crate::raft::Takeover;
 
 impl<E: Environment> Member<E> {
     /// Names this member's zone and node, for the doctor and for the choice of spares.
@@ -23,6 +24,29 @@ impl<E: Environment> Member<E> {
     /// started on.
     pub fn set_orchestrator(&self, orchestrator: Box<dyn Orchestrator>) {
         self.inner.pilot.set_orchestrator(orchestrator);
+    }
+
+    /// Tells a member that has just restored a backup how to make its cluster current. It serves no client before that.
+    pub fn set_takeover(&self, takeover: Takeover) {
+        self.inner.raft.attempt.takeover.get_or_init(|| takeover);
+    }
+
+    /// True while this member belongs to an automatic restore that may still be given up. The host must then let no client
+    /// in, and upload nothing.
+    pub fn is_restoring(&self) -> bool {
+        self.inner.raft.attempt.is_pending()
+    }
+
+    /// The state and what the restore waits for, while [`Member::is_restoring`].
+    pub fn restore_wait(&self) -> Option<String> {
+        let wait = || format!("state restoring: {}", self.inner.raft.attempt.wait.lock());
+        self.is_restoring().then(wait)
+    }
+
+    /// Reports false if this member cannot reach its backup location, and true if it can although the backups are behind. A
+    /// leader that cannot hands over to a follower that can.
+    pub fn set_can_upload(&self, can_upload: Option<bool>) {
+        *self.inner.health.candidacies.can_upload.lock() = can_upload;
     }
 
     /// The reason why this member is not ready while it switches to TLS, with the next step.

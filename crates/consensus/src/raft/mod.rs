@@ -1,6 +1,7 @@
 //! This member's part in the Raft group: who leads, who confirms the leader, and how much of its log the others have.
 
 pub(crate) mod adapters;
+mod attempt;
 mod confirmation;
 mod early_commit;
 mod leadership;
@@ -25,6 +26,8 @@ use self::witness::Witness;
 use crate::environment::{Environment, Settings, Stop};
 use crate::peers::{OwnHistory, Peers};
 
+pub(crate) use self::attempt::RestoreAttempt;
+pub use self::attempt::{Takeover, TakeoverError};
 pub(crate) use self::confirmation::{Confirmations, ReadPosition};
 pub(crate) use self::early_commit::{Syncs, WithdrawnReport};
 pub(crate) use self::leadership::LeadershipTracker;
@@ -53,6 +56,7 @@ pub(crate) struct RaftMember<E: Environment> {
     pub(crate) progress: Progress,
     pub(crate) round_trips: Arc<RoundTrips>,
     pub(crate) witness: Arc<Witness>,
+    pub(crate) attempt: RestoreAttempt,
     pub(crate) stop: Arc<Stop>,
     /// True once this member answers leaders and candidates. A member with an unused log waits until its peers have
     /// recorded this start as its first: otherwise it might contradict a vote or an acknowledgement that it has lost

@@ -94,6 +94,17 @@ impl BackupBase {
         self.revision
     }
 
+    /// The cluster that was backed up; 0 in a backup of version 0.1.0.
+    pub fn cluster(&self) -> ClusterId {
+        self.cluster
+    }
+
+    /// True if the backup is of the cluster `ours`, which has the pinned state, or of one of its ancestors.
+    pub fn is_ancestor_of(&self, pin: &Pin, ours: ClusterId) -> bool {
+        let ancestors = pin.ancestors(ours).into_iter().map(|it| (it.cluster, it.history));
+        ancestors.chain([(ours, pin.history())]).any(|it| it == (self.cluster, self.history))
+    }
+
     /// Checks that the pinned state continues the backup, and still has everything that has happened since. Returns the
     /// name of the backup for [`Checkpoints::backup`](super::Checkpoints::backup).
     pub fn check(&self, pin: &Pin, ours: ClusterId) -> Result<NamedBase, IncrementError> {

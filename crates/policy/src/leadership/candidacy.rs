@@ -18,6 +18,8 @@ pub struct Candidacy {
     pub declines: bool,
     /// True if it reaches no quorum, so that it cannot win an election.
     pub is_cut_off: bool,
+    /// False if it cannot reach its backup location, and true if it can although the backups are behind.
+    pub can_upload: Option<bool>,
 }
 
 /// The order of preference among members: fitness first, then priority.
@@ -36,14 +38,20 @@ impl Candidacy {
     /// Encodes a report.
     pub fn to_wire(self) -> peer::Candidacy {
         let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX).max(1);
-        let Candidacy { priority, sync_time, declines, is_cut_off } = self;
-        peer::Candidacy { priority, sync_micros: sync_time.map_or(0, micros), declines, is_cut_off }
+        let Candidacy { priority, sync_time, declines, is_cut_off, can_upload } = self;
+        peer::Candidacy {
+            priority,
+            sync_micros: sync_time.map_or(0, micros),
+            declines,
+            is_cut_off,
+            can_upload,
+        }
     }
 
     /// Decodes a report.
     pub fn from_wire(wire: peer::Candidacy) -> Candidacy {
-        let peer::Candidacy { priority, sync_micros, declines, is_cut_off } = wire;
+        let peer::Candidacy { priority, sync_micros, declines, is_cut_off, can_upload } = wire;
         let sync_time = (sync_micros > 0).then(|| Duration::from_micros(sync_micros));
-        Candidacy { priority, sync_time, declines, is_cut_off }
+        Candidacy { priority, sync_time, declines, is_cut_off, can_upload }
     }
 }

@@ -42,6 +42,8 @@ pub enum Reason {
     Unreachable,
     /// The leader's syncs take several times as long as those of followers that are a quorum without it.
     SlowDisk,
+    /// The leader cannot reach the backup location, and a follower can.
+    NoUploads,
     /// A follower has a higher priority.
     Priority,
 }
@@ -174,6 +176,7 @@ impl Facts {
                 now >= at + SLOW_ELECTIONS * self.election_timeout
                     && self.sync_count >= sync_count + SYNC_SAMPLES as u64
             }),
+            Reason::NoUploads => self.own.can_upload == Some(false),
             // The last leader may have been cut off, and needs a moment to notice and report that.
             Reason::Priority => {
                 self.own.priority == 0
@@ -185,18 +188,28 @@ impl Facts {
     /// True if this follower would be the better leader for this reason.
     fn suits(&self, reason: Reason, follower: &Follower) -> bool {
         let Follower { candidacy, is_close, has_space, is_blocked, is_steady, .. } = *follower;
+        let is_willing = !candidacy.declines && candidacy.priority > 0;
+        // Such a follower would hand the leadership straight back.
+        let would_end_uploads =
+            candidacy.can_upload == Some(false) && self.own.can_upload != Some(false);
         match reason {
             Reason::StalledDisk => true,
             Reason::FullDisk => is_close && has_space,
             Reason::Unreachable => is_blocked,
             Reason::SlowDisk => {
-                let is_willing = !candidacy.declines && candidacy.priority > 0;
-                is_close && is_willing && self.is_faster(follower)
+                is_close && is_willing && !would_end_uploads && self.is_faster(follower)
+            }
+            Reason::NoUploads => {
+                is_close
+                    && has_space
+                    && is_steady
+                    && is_willing
+                    && candidacy.can_upload == Some(true)
             }
             Reason::Priority => {
                 let is_slow = self.is_slower(&candidacy, &self.own, UNRECOVERED_RATIO);
-                let is_fit =
-                    self.own.priority == 0 || (is_steady && !candidacy.declines && !is_slow);
+                let is_fit = self.own.priority == 0
+                    || (is_steady && !candidacy.declines && !is_slow && !would_end_uploads);
                 is_close && has_space && is_fit && candidacy.priority > self.own.priority
             }
         }
@@ -205,8 +218,8 @@ impl Facts {
 
 /// The transfer that a leader is to start now, if any.
 pub fn decide(facts: &Facts, history: &History, now: Duration) -> Option<Transfer> {
-    use Reason::{FullDisk, Priority, SlowDisk, StalledDisk, Unreachable};
-    let reasons = [StalledDisk, FullDisk, Unreachable, SlowDisk, Priority].into_iter();
+    use Reason::{FullDisk, NoUploads, Priority, SlowDisk, StalledDisk, Unreachable};
+    let reasons = [StalledDisk, FullDisk, Unreachable, SlowDisk, NoUploads, Priority].into_iter();
     reasons.filter(|reason| facts.holds(*reason, history, now)).find_map(|reason| {
         let backoff = if reason.is_urgent() { URGENT_BACKOFF_ELECTIONS } else { BACKOFF_ELECTIONS };
         let targets = facts.followers.iter().filter(|it| {
@@ -221,7 +234,7 @@ pub fn decide(facts: &Facts, history: &History, now: Duration) -> Option<Transfe
 
 #[cfg(test)]
 mod tests {
-    use super::Reason::{FullDisk, Priority, SlowDisk, StalledDisk, Unreachable};
+    use super::Reason::{FullDisk, NoUploads, Priority, SlowDisk, StalledDisk, Unreachable};
     use super::*;
 
     const SECOND: Duration = Duration::from_secs(1);
@@ -239,6 +252,7 @@ mod tests {
             sync_time: Some(Duration::from_millis(millis)),
             declines: false,
             is_cut_off: false,
+            can_upload: None,
         };
         let follower = |at: usize| Follower {
             id: VOTERS[at],
@@ -291,6 +305,13 @@ mod tests {
         facts.followers.iter_mut().for_each(|it| it.is_blocked = true);
     }
 
+    /// Sets whether the leader and its two followers can upload.
+    fn uploads(facts: &mut Facts, [own, first, second]: [Option<bool>; 3]) {
+        facts.own.can_upload = own;
+        facts.followers[0].candidacy.can_upload = first;
+        facts.followers[1].candidacy.can_upload = second;
+    }
+
     #[test]
     fn the_first_transfer_follows_from_the_facts() {
         type Case = (&'static str, Members, fn(&mut Facts), Option<(u32, u64, Reason)>);
@@ -313,6 +334,10 @@ mod tests {
             ("two fast disks of five are no quorum", SLOW, |it| it.voter_count = 5, None),
             ("the followers are not much faster", [(1, 40), (1, 11), (1, 11)], |_| {}, None),
             ("the syncs are too short to matter", [(1, 4), (1, 0), (1, 0)], |_| {}, None),
+            ("a follower reaches the backups", EQUAL, |it| uploads(it, [Some(false), None, Some(true)]), Some((0, 2, NoUploads))),
+            ("no member does", EQUAL, |it| uploads(it, [Some(false); 3]), None),
+            ("priority does not end the uploads", RANKED, |it| uploads(it, [None, Some(false), None]), Some((1, 2, Priority))),
+            ("nor does speed", SLOW, |it| uploads(it, [None, Some(false), None]), Some((10, 2, SlowDisk))),
             ("the highest priority leads", RANKED, |_| {}, Some((1, 1, Priority))),
             ("unless it reaches no quorum", RANKED, |it| it.followers[0].candidacy.is_cut_off = true, Some((1, 2, Priority))),
             ("or declines", RANKED, |it| it.followers[0].candidacy.declines = true, Some((1, 2, Priority))),

@@ -20,6 +20,11 @@ pub enum Action {
     AskForId,
     /// Ask the orchestrator how many pods it runs.
     AskForPods,
+    /// Look at the backups: is there one to restore, and has its cluster stopped uploading?
+    WatchBackups {
+        /// True if the restore must fail without a backup, because an initial member must not start empty.
+        needs_backup: bool,
+    },
     /// Open a log under the ids that follow from the flags.
     Bootstrap,
     /// Open a log under the ids that the peers have given or agreed on.
@@ -31,13 +36,8 @@ pub enum Action {
         /// True if the data may be the last copy of acknowledged writes. Only the operator may delete it then.
         may_be_last_copy: bool,
     },
-    /// Restore a backup as the first member of this new cluster.
-    Restore {
-        /// The new cluster.
-        joined: Joined,
-        /// True if the restore must fail without a backup, because an initial member must not start empty.
-        needs_backup: bool,
-    },
+    /// Restore the backup that was watched, as the only voter of this new cluster.
+    Restore(Joined),
     /// Open the log under the ids that it has.
     Open,
     /// Open the log, and append the entries that remove all other members.
@@ -59,6 +59,10 @@ pub enum Action {
     WriteFirstEntry,
     /// Vote and acknowledge entries from now on.
     Vote,
+    /// Record the restored cluster as the current one of its backup location.
+    TakeOver,
+    /// End the attempt of a restore, and serve clients from now on.
+    Serve,
 
     /// Change nothing.
     Continue,
@@ -79,7 +83,8 @@ impl Action {
             }
             Action::Join(_) => State::Joining,
             Action::SetAside { .. } => State::SettingAside,
-            Action::Restore { .. } => State::Restoring { is_complete: false },
+            Action::Restore(_) => State::Restoring { is_complete: false },
+            Action::Exit(Exit::AttemptLost) => State::Restoring { is_complete: true },
             Action::Force => State::Forced,
             Action::Open if matches!(state, State::Restoring { .. }) => State::Member,
             Action::Vote | Action::WriteFirstEntry if *state != State::Forced => State::Member,
@@ -106,6 +111,10 @@ pub enum Wait {
         /// The number of pods.
         replicas: usize,
     },
+    /// All initial members are empty, and no backup may be restored yet. Holds the reason.
+    ForBackup(String),
+    /// A restored cluster has fewer voters than this number.
+    ForRestoreQuorum(usize),
     /// Too few voters have answered a member that starts for the first time.
     ForFirstQuorum,
     /// Another process with this member's id has answered at its former address.
@@ -133,7 +142,11 @@ pub enum Wait {
 impl fmt::Display for Wait {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Wait::ForCluster(answers) => f.write_str(answers),
+            Wait::ForCluster(reason) | Wait::ForBackup(reason) => f.write_str(reason),
+            Wait::ForRestoreQuorum(quorum) => write!(
+                f,
+                "the restored cluster serves once {quorum} members have caught up and vote: start the other initial members"
+            ),
             Wait::UnlistedPods { listed, replicas } => write!(
                 f,
                 "--initial-cluster lists {listed} of {replicas} pods, and the others may have the data"
@@ -195,6 +208,8 @@ pub enum Exit {
     },
     /// No quorum has recorded the first start of a member with autopilot, so the member looks for its cluster again.
     NoQuorum,
+    /// The automatic restore that this member belongs to cannot be completed, so the member starts again without data.
+    AttemptLost,
     /// The disk is an older copy.
     Outdated {
         /// The peer that counts on the promise.

@@ -26,6 +26,7 @@ pub fn decide(state: &State, flags: &Flags, event: Event<'_>) -> Action {
                 false => Action::Exit(Exit::NotAlone),
             }
         }
+        Event::Attempt(attempt) if *state == State::Member => attempt.decide(),
         Event::Refusals(refusals) if is_first_start || is_restart => refusals.decide(flags),
         _ => Action::Continue,
     }

@@ -1,5 +1,6 @@
 //! The events on which a member decides.
 
+use super::attempt::Attempt;
 use super::first_start::FirstStart;
 use super::member_lists::MemberLists;
 use super::original::OldAddress;
@@ -29,6 +30,8 @@ pub enum Event<'a> {
         /// True if this member is a voter, and none of the former members is left.
         is_alone: bool,
     },
+    /// A member of an automatic restore has looked at the other members.
+    Attempt(&'a Attempt),
     /// The running member has checked which peers refuse it.
     Refusals(&'a Refusals),
 }

@@ -49,6 +49,7 @@ mod event;
 mod flags;
 mod state;
 
+mod attempt;
 mod first_start;
 mod member_lists;
 mod refusals;
@@ -61,6 +62,7 @@ mod original;
 mod tests;
 
 pub use self::action::{Action, Exit, Wait};
+pub use self::attempt::{Attempt, AttemptPeer};
 pub use self::decide::decide;
 pub use self::event::{Event, Opened};
 pub use self::first_start::{FirstStart, OtherCluster, RECORDING_VERSION};
@@ -70,5 +72,5 @@ pub use self::members_with_data::MembersWithData;
 pub use self::original::{OldAddress, Original};
 pub use self::refusals::{Force, Refusals};
 pub use self::restart::{Restart, is_conclusive};
-pub use self::search::{Answer, Pods, RETRY_ELECTIONS, Search};
+pub use self::search::{Answer, BackupSource, Pods, RETRY_ELECTIONS, Search};
 pub use self::state::{DiskEnd, Promise, State};

@@ -40,6 +40,8 @@ pub struct Search {
     pub with_data: MembersWithData,
     /// The pods of the member's StatefulSet.
     pub pods: Pods,
+    /// The last look at the backups, by the member that would restore them.
+    pub backup: BackupSource,
     /// The time since the search began.
     pub elapsed: Duration,
 }
@@ -70,6 +72,18 @@ pub enum Pods {
     NotAsked,
     /// The orchestrator runs these pods.
     Known(Scale),
+}
+
+/// The result of a look at `--restore-from`.
+#[derive(Default)]
+pub enum BackupSource {
+    /// There has been no look lately.
+    #[default]
+    NotWatched,
+    /// Nothing may be restored yet, for this reason.
+    Waiting(String),
+    /// A restore may begin.
+    Ready,
 }
 
 impl Search {
@@ -176,8 +190,12 @@ impl Search {
             Pods::Known(scale) if !may_bootstrap(scale, listed) => {
                 Action::Wait(Wait::UnlistedPods { listed, replicas: scale.ordinals.len() })
             }
-            _ if self.restores => Action::Restore { joined, needs_backup },
-            _ => Action::Join(joined),
+            _ if !self.restores => Action::Join(joined),
+            _ => match &self.backup {
+                BackupSource::NotWatched => Action::WatchBackups { needs_backup },
+                BackupSource::Waiting(reason) => Action::Wait(Wait::ForBackup(reason.clone())),
+                BackupSource::Ready => Action::Restore(joined),
+            },
         }
     }
 

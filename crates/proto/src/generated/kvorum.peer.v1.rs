@@ -8,6 +8,9 @@ pub struct ReportRequest {
     /// True to ask for `raft`, which takes up to two seconds and two round trips.
     #[prost(bool, tag = "2")]
     pub checks_progress: bool,
+    /// True if the member that uploads the backups is to upload its changes now, and not at the end of its interval.
+    #[prost(bool, tag = "3")]
+    pub uploads_now: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Report {
@@ -340,6 +343,28 @@ pub struct LocationState {
     /// An unencrypted backup in a folder that every user of the machine can read.
     #[prost(string, optional, tag = "17")]
     pub public_file: ::core::option::Option<::prost::alloc::string::String>,
+    /// Absent if a restore would take this cluster's timeline, or the member does not know.
+    #[prost(message, optional, tag = "18")]
+    pub conflict: ::core::option::Option<TimelineConflict>,
+}
+/// The reason why a restore without flags would not bring a running cluster back.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TimelineConflict {
+    /// The current timeline, if that is not the cluster's own.
+    #[prost(string, optional, tag = "1")]
+    pub current: ::core::option::Option<::prost::alloc::string::String>,
+    /// The newest revision of the current timeline, if that timeline may have acknowledged writes which the cluster lacks.
+    #[prost(sint64, optional, tag = "2")]
+    pub lacking_revision: ::core::option::Option<i64>,
+    /// The other timelines that are missing from the record, or have grown since.
+    #[prost(string, repeated, tag = "3")]
+    pub rivals: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// True if all these timelines are those of unrelated clusters.
+    #[prost(bool, tag = "4")]
+    pub is_shared: bool,
+    /// The reason why the record of the current timeline cannot be used.
+    #[prost(string, optional, tag = "5")]
+    pub record_error: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SavedSpan {
@@ -1365,6 +1390,9 @@ pub struct Candidacy {
     /// The voters that answer it are no quorum with it. Never set before version 0.4.0.
     #[prost(bool, tag = "4")]
     pub is_cut_off: bool,
+    /// False if it cannot reach its backup location, and true if it can although the backups are behind. Absent otherwise.
+    #[prost(bool, optional, tag = "5")]
+    pub can_upload: ::core::option::Option<bool>,
 }
 /// Asks for the members of the cluster. Sent by a joining member that does not know its own id.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1508,6 +1536,9 @@ pub struct Joined {
     /// --force-new-cluster has removed the newcomer's former id, so its data may have writes that the cluster lacks.
     #[prost(bool, tag = "6")]
     pub was_removed_by_force: bool,
+    /// If the cluster is an automatic restore that has not ended: the number of voters with which it ends. Otherwise 0.
+    #[prost(uint32, tag = "7")]
+    pub attempt_quorum: u32,
 }
 /// The newcomer has to ask again, or to ask another member.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1533,6 +1564,12 @@ pub struct JoinDeferral {
     /// If the sender of an announcement was removed from this cluster: the encoded Envelope that refuses its connections.
     #[prost(bytes = "bytes", tag = "7")]
     pub removal: ::prost::bytes::Bytes,
+    /// In the reply to an announcement, since version 0.5.0: the cluster of the replying member.
+    #[prost(uint64, tag = "8")]
+    pub cluster_id: u64,
+    /// The same: it is a learner of an automatic restore that has not ended, so its data has no write of a client.
+    #[prost(bool, tag = "9")]
+    pub is_attempt_learner: bool,
 }
 /// A change of members, to be checked and proposed by the leader. The leader handles them one at a time, whoever sends
 /// them.

@@ -49,6 +49,9 @@ impl Check {
             }
             Check::SerializableRead => read_check(context, true).await.map_err(text),
             Check::LinearizableRead if let Some(reason) = lost_directory(context) => Err(reason),
+            Check::LinearizableRead if let Some(reason) = context.member.restore_wait() => {
+                Err(reason)
+            }
             Check::LinearizableRead if let Some(doubt) = doubt(context) => {
                 Err(format!("{}; {doubt}", text(EtcdError::NoLeader.into())))
             }

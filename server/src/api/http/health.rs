@@ -19,6 +19,8 @@ pub(super) async fn answer(context: &Context, query: &Query<'_>) -> Response<Rep
         Some(format!("ALARM {name}"))
     } else if !is_serializable && let Some(reason) = lost_directory(context) {
         Some(reason)
+    } else if !is_serializable && let Some(reason) = context.member.restore_wait() {
+        Some(reason)
     } else if !is_serializable && context.leader().is_none() {
         Some("RAFT NO LEADER".to_owned())
     } else {

@@ -1,34 +1,33 @@
-//! The commands on a backup location.
+//! The commands that read a state from a backup location: `kvorum snapshot restore|dump|drill`.
 
 use std::sync::Arc;
 
-use indicatif::DecimalBytes;
 use kvorum_backup::{
-    Access, Choice, Error, Executor, Fetched, Identities, Location, Point, Pruning, Selection,
-    Span, Target, Timeline, TimelineId, Timelines, fetch, fetch_span,
+    Access, Choice, Current, Error, Executor, Fetched, Identities, Location, Point, Selection,
+    Target, TimelineId, Timelines, fetch, fetch_span,
 };
 use kvorum_machine::InitialState;
 use kvorum_types::ClusterId;
-use serde_json::json;
 
 use super::new_cluster::{local_time, restored, unix_now};
 use super::source::unix_seconds;
-use super::status::table;
-use super::{Progress, Source, install};
+use super::{Progress, Source, install, successor};
 use crate::cli::process::Failure;
-use crate::config::{LocationAction, LocationCommand, RestoreArguments, SnapshotOutput, When};
+use crate::config::{LocationAction, LocationCommand, RestoreArguments, When};
 use crate::member::staging::Staging;
 
-const HEADINGS: [&str; 7] =
-    ["CLUSTER", "FROM", "TO", "FROM REVISION", "TO REVISION", "SIZE", "RESTORED FROM"];
+pub(crate) use super::timelines::{list, prune, set_current};
 
-struct Opened {
-    location: Location,
-    selection: Selection,
+/// A location, and the state that the flags choose in it.
+pub(super) struct Opened {
+    pub(super) location: Location,
+    pub(super) selection: Selection,
 }
 
 impl Opened {
-    fn of(LocationCommand { source, state, action }: &LocationCommand) -> Result<Opened, Failure> {
+    pub(super) fn of(
+        LocationCommand { source, state, action }: &LocationCommand,
+    ) -> Result<Opened, Failure> {
         let executor = Executor::new()?;
         let location =
             Location::open(source, &Access::of_process(state.uses_instance_credentials), executor);
@@ -41,7 +40,7 @@ impl Opened {
         };
         let identities = identities?.unwrap_or_default();
         let selection = Selection {
-            cluster: state.cluster.clone().map_or(Choice::Only, Choice::Named),
+            timeline: state.cluster.clone().map_or(Choice::Current, Choice::Named),
             target,
             identities,
             now: unix_now(),
@@ -65,76 +64,31 @@ impl Opened {
         Ok(state)
     }
 
-    fn timelines(&self) -> Result<Timelines, Failure> {
+    pub(super) fn timelines(&self) -> Result<Timelines, Failure> {
         Timelines::read(&self.location).map_err(self.failed())
     }
 
-    /// `--restore-from` takes the heir of a named cluster, and the commands do not. So they say that there is one.
-    fn warn_of_heirs(&self, timelines: &Timelines) -> Result<(), Failure> {
-        for heir in timelines.heirs(&self.selection.cluster).map_err(self.failed())? {
-            let end = heir.end().unwrap_or_default();
-            errln!(
-                "Warning: cluster {} has replaced the named one, and has backups until {end}",
-                heir.id
-            );
+    /// `--restore-from` follows a named timeline to the current one, and the commands do not. So they say which one is current.
+    fn warn_unless_current(&self, timelines: &Timelines) -> Result<(), Failure> {
+        let chosen = timelines.choose(&self.selection.timeline).map_err(self.failed())?.timeline;
+        let Ok(record) = timelines.record() else { return Ok(()) };
+        let current = record.current;
+        match record.current_timeline(timelines).and_then(|it| Some((it.id, it.end()?))) {
+            _ if !record.has_ended(chosen) => {}
+            Some((id, end)) => errln!(
+                "Warning: cluster {id} has replaced the named one, and has backups until {end}"
+            ),
+            None => errln!(
+                "Warning: cluster {current} has replaced {}, and has no backups here",
+                chosen.id
+            ),
         }
         Ok(())
     }
 
-    fn failed(&self) -> impl Fn(Error) -> Failure {
+    pub(super) fn failed(&self) -> impl Fn(Error) -> Failure {
         |error| format!("{}: {error}", self.location.url()).into()
     }
-}
-
-pub(crate) fn list(command: &LocationCommand, output: SnapshotOutput) -> Result<(), Failure> {
-    let opened = Opened::of(command)?;
-    let timelines = opened.timelines()?;
-    let timelines = match &opened.selection.cluster {
-        Choice::Only => timelines.all(),
-        named => std::slice::from_ref(timelines.choose(named).map_err(opened.failed())?),
-    };
-    let spans: Vec<(&Timeline, Span)> = timelines
-        .iter()
-        .flat_map(|timeline| timeline.spans().into_iter().map(move |span| (timeline, span)))
-        .collect();
-    let parent = |timeline: &Timeline| {
-        timeline.origin().map(|it| format!("{}-{:x}", it.cluster, it.history))
-    };
-    let row = |(timeline, span): &(&Timeline, Span)| {
-        let ends = [span.first.end(), span.end];
-        let [from, to] = ends.map(|it| local_time(it.stamp.seconds));
-        let size = DecimalBytes(span.bytes()).to_string();
-        let [first, last] = ends.map(|it| it.point.revision.to_string());
-        vec![
-            timeline.id.to_string(),
-            from,
-            to,
-            first,
-            last,
-            size,
-            parent(timeline).unwrap_or_default(),
-        ]
-    };
-    let described = |(timeline, span): &(&Timeline, Span)| {
-        let [from, to] = [span.first.end(), span.end]
-            .map(|it| json!({"time": local_time(it.stamp.seconds), "revision": it.point.revision}));
-        json!({"cluster": timeline.id.to_string(), "from": from, "to": to, "bytes": span.bytes(), "restored_from": parent(timeline)})
-    };
-    let text = match output {
-        SnapshotOutput::Json => {
-            format!("{}\n", spans.iter().map(described).collect::<serde_json::Value>())
-        }
-        _ if spans.is_empty() => return Err(opened.failed()(Error::Empty)),
-        SnapshotOutput::Table => table(&HEADINGS, &spans.iter().map(row).collect::<Vec<_>>()),
-        SnapshotOutput::Simple | SnapshotOutput::Fields => {
-            spans.iter().map(|it| row(it).join(", ") + "\n").collect()
-        }
-    };
-    out!("{text}");
-    for error in timelines.iter().filter_map(|timeline| timeline.covering_spans().err()) {
-        errln!("Warning: {error}");
-    }
-    Ok(())
 }
 
 pub(crate) fn restore(
@@ -147,39 +101,29 @@ pub(crate) fn restore(
     let cluster_of =
         |timeline, point| restored(settings, &marks(settings, timeline, point)).cluster;
     let timelines = opened.timelines()?;
-    // An operator who repeats the flags of an earlier restore wants one more member of that cluster. Without a name the
-    // newest backups are chosen, which are by now its own, and they would make a second cluster.
-    if command.state.cluster.is_none() {
-        let checked = timelines.refuse_second_cluster(opened.selection.target, &cluster_of);
-        checked.map_err(opened.failed())?;
+    let named = command.state.cluster.as_deref();
+    if named.is_none() {
+        successor::refuse_second_cluster(&timelines, opened.selection.target, &cluster_of)?;
     }
-    opened.warn_of_heirs(&timelines)?;
+    opened.warn_unless_current(&timelines)?;
     let progress = new_progress();
     let state = opened.fetch(&progress)?;
     let cluster = cluster_of(state.timeline(), state.point());
-    // The opposite mistake: the chosen state gives the id of a cluster that exists. That needs its parent by name.
-    let joined = timelines.cluster_to_join(&opened.selection.cluster, state.timeline(), cluster);
-    let joined = joined.map_err(opened.failed())?;
+    let joined = successor::cluster_to_join(&state, named, cluster)?;
     if let Some(timeline) = joined {
         progress.say(&format!(
             "Warning: this is one more member of cluster {timeline}; a new cluster needs a new --initial-cluster-token"
         ));
-    } else if let Err(error) = check_bump(&state, cluster, settings.bump_revision) {
+    } else if let Err(error) = successor::check_bump(&state, cluster, settings.bump_revision) {
         match command.state.is_heir {
             true => return Err(error),
             false => progress.say(&format!("Warning: {error}")),
         }
     }
-    let chosen = timelines.choose(&opened.selection.cluster).map_err(opened.failed())?;
-    let has_backups = |heir| timelines.all().iter().any(|timeline| timeline.id.cluster == heir);
-    for heir in chosen.recorded_heirs().filter(|heir| *heir != cluster && !has_backups(*heir)) {
-        progress.say(&format!(
-            "Warning: cluster {heir} has replaced {}, perhaps with an earlier state, and has no backups here", chosen.id
-        ));
-    }
-    // No member may start without its record. If the rest fails, the record only makes an automatic restore ask.
+    // No member may start without its record. If the rest fails, a later restore takes the state that this one has chosen.
     if command.state.is_heir {
-        let recorded = state.record_heir(&opened.location, cluster, settings.bump_revision);
+        let recorded =
+            record_heir(&opened.location, &state, cluster, joined, settings.bump_revision);
         recorded.map_err(|error| format!("--as-heir cannot write its record: {error}"))?;
     }
     let marks = marks(settings, state.timeline(), state.point());
@@ -196,47 +140,31 @@ pub(crate) fn restore(
     );
     if !command.state.is_heir && settings.prefixes.is_empty() {
         errln!(
-            "  heir       no: if it uploads to this location, later restores need --backup-cluster; see --as-heir"
+            "  heir       no: if it uploads to this location, that becomes ambiguous; see --as-heir, and `kvorum snapshot set-current`"
         );
     }
     Ok(())
 }
 
-pub(crate) fn prune(command: &LocationCommand, is_confirmed: bool) -> Result<(), Failure> {
-    let opened = Opened::of(command)?;
-    let pruning =
-        Pruning::of(&opened.timelines()?, &opened.selection.cluster, opened.selection.now)
-            .map_err(opened.failed())?;
-    let show = |verdict: &str, timeline: &Timeline| {
-        let end = timeline.end().unwrap_or_default();
-        let time = local_time(end.stamp.seconds);
-        let size = DecimalBytes(timeline.bytes());
-        outln!(
-            "{}: {verdict} (until revision {}, {time}; {size})",
-            timeline.id,
-            end.point.revision
-        );
-    };
-    show("kept", &pruning.kept);
-    pruning.spared.iter().for_each(|timeline| show("kept, since it may still run", timeline));
-    if is_confirmed {
-        pruning.run(&opened.location).map_err(opened.failed())?;
+/// Makes the restored cluster current, unless the restore of another of its members has. `joined` is its timeline, if it has one.
+fn record_heir(
+    location: &Location,
+    state: &Fetched,
+    cluster: ClusterId,
+    joined: Option<TimelineId>,
+    bump: u64,
+) -> Result<(), Error> {
+    let listing = state.listing();
+    if listing.record().is_ok_and(|record| record.current.cluster == cluster) {
+        return Ok(());
     }
-    let verdict = if is_confirmed { "removed" } else { "to remove" };
-    pruning.removed.iter().for_each(|timeline| show(verdict, timeline));
-    if pruning.removed.is_empty() {
-        outln!("There is no earlier cluster to remove.");
-    } else if !is_confirmed {
-        outln!(
-            "Nothing was removed. To remove them, repeat this with --yes. Their times cannot be restored afterwards."
-        );
-    }
-    Ok(())
+    let current = joined.map_or_else(|| state.successor(cluster, bump), Current::of);
+    listing.replace_record(location, &listing.record_for(current, Some(state.timeline())))
 }
 
 pub(crate) fn source(command: &LocationCommand) -> Result<Source, Failure> {
     let opened = Opened::of(command)?;
-    opened.warn_of_heirs(&opened.timelines()?)?;
+    opened.warn_unless_current(&opened.timelines()?)?;
     let progress = new_progress();
     let state = opened.fetch(&progress)?;
     progress.say(&format!("reading {}", describe(&state)));
@@ -249,7 +177,7 @@ pub(crate) fn each_state(
     take: &mut dyn FnMut(String, Source) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let opened = Opened::of(command)?;
-    opened.warn_of_heirs(&opened.timelines()?)?;
+    opened.warn_unless_current(&opened.timelines()?)?;
     let mut take = |state: Fetched| take(describe(&state), Source::Kvorum(Box::new(state)));
     if opened.selection.target != Target::Newest {
         let progress = new_progress();
@@ -257,8 +185,9 @@ pub(crate) fn each_state(
         progress.finish();
         return take(state);
     }
-    let spans =
-        || Timelines::read(&opened.location)?.choose(&opened.selection.cluster)?.covering_spans();
+    let timelines = opened.timelines()?;
+    let id = timelines.choose(&opened.selection.timeline).map_err(opened.failed())?.timeline.id;
+    let spans = || Timelines::read(&opened.location)?.named(&id.to_string())?.covering_spans();
     for listed in spans().map_err(opened.failed())? {
         // The uploader has merged and deleted meanwhile.
         let current =
@@ -266,7 +195,7 @@ pub(crate) fn each_state(
         let Some(span) = current else { continue };
         let progress = new_progress();
         let identities = &opened.selection.identities;
-        let state = fetch_span(&opened.location, identities, &span, shown(&progress));
+        let state = fetch_span(&opened.location, &timelines, identities, &span, shown(&progress));
         progress.finish();
         take(state.map_err(opened.failed())?)?;
     }
@@ -280,18 +209,6 @@ fn new_progress() -> Arc<Progress> {
 fn shown(progress: &Arc<Progress>) -> kvorum_backup::Progress {
     let progress = progress.clone();
     Arc::new(move |done, all| progress.show(done, all))
-}
-
-/// Fails if a bump is too small for its purpose: clients of the replaced cluster have seen higher revisions.
-fn check_bump(state: &Fetched, cluster: ClusterId, bump: u64) -> Result<(), Failure> {
-    let raised = state.revision().saturating_add_unsigned(bump);
-    match state.replaced_revision(cluster) {
-        Some(used) if bump > 0 && raised <= used => Err(format!(
-            "--bump-revision {bump} gives revision {raised}, but revisions up to {used} may have been used: take --bump-revision {}",
-            used.abs_diff(state.revision()).saturating_add(bump)
-        ).into()),
-        Some(_) | None => Ok(()),
-    }
 }
 
 fn describe(state: &Fetched) -> String {

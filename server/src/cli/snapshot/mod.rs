@@ -1,4 +1,4 @@
-//! `kvorum snapshot status|list|dump|restore|prune|salvage`: inspects, restores and salvages backups, without a running member.
+//! `kvorum snapshot status|list|dump|restore|set-current|prune|salvage`: inspects, restores and salvages backups, without a running member.
 //!
 //! Backups in etcd's format are recognised and taken too. A backup may consist of a full one and increments.
 //! `snapshot drill` runs a member, and is in [`drill`](super::drill).
@@ -15,6 +15,10 @@ pub(super) mod restore;
 pub(super) mod salvage;
 mod source;
 pub(super) mod status;
+#[cfg(feature = "backup")]
+mod successor;
+#[cfg(feature = "backup")]
+mod timelines;
 
 pub(crate) use files::BackupFiles;
 pub(crate) use progress::Progress;

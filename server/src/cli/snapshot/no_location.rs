@@ -16,6 +16,10 @@ pub(crate) fn restore(_: &LocationCommand, _: &RestoreArguments) -> Result<(), F
     refused()
 }
 
+pub(crate) fn set_current(_: &LocationCommand) -> Result<(), Failure> {
+    refused()
+}
+
 pub(crate) fn prune(_: &LocationCommand, _: bool) -> Result<(), Failure> {
     refused()
 }

@@ -16,6 +16,7 @@ usage: kvorum snapshot status FILE... [-w simple|json|table|fields]
                                [--skip-hash-check] [--bump-revision N --mark-compacted] [--prefix PREFIX]... [--as-heir]
        kvorum snapshot drill FILE...|URL [--skip-hash-check]
        kvorum snapshot list URL [-w simple|json|table]
+       kvorum snapshot set-current URL --backup-cluster ID
        kvorum snapshot prune URL [--yes]
        kvorum snapshot dump FILE|URL [--prefix PREFIX]
        kvorum snapshot salvage DATA_DIR FILE [--wal-dir DIR]
@@ -26,7 +27,8 @@ A URL is a location of --backup-url. It takes [--to-time TIME | --to-revision N 
 [--backup-cluster ID] [--backup-identity FILE] [--backup-instance-credentials]. A dump takes a time or a revision
 for a file too.
 
---as-heir records in the location that the new cluster replaces the old one, so that later restores take it.";
+A restore takes the current timeline of a location, which `list` marks. --as-heir makes the restored cluster current,
+and `set-current` makes any timeline current.";
 
 /// The member flags that a restore accepts, with the same meaning.
 const MEMBER_FLAGS: [&str; 6] = [
@@ -99,6 +101,8 @@ pub(crate) enum LocationAction {
     List(SnapshotOutput),
     Restore(RestoreArguments),
     Drill,
+    /// Make the named timeline current.
+    SetCurrent,
     /// Remove the folders of earlier clusters. Without `is_confirmed`, only show them.
     Prune {
         is_confirmed: bool,
@@ -141,7 +145,7 @@ pub(super) fn parse(arguments: Vec<String>) -> Result<SnapshotAction, ConfigErro
     if (taken.is_confirmed && command != "prune") || (taken.state.is_heir && command != "restore") {
         return Err(ConfigError::Usage(USAGE));
     }
-    if matches!(&command[..], "list" | "dump" | "prune")
+    if matches!(&command[..], "list" | "dump" | "prune" | "set-current")
         || taken.files.iter().any(|file| file.contains("://"))
     {
         return location(&command, taken)
@@ -178,6 +182,14 @@ fn location(command: &str, mut taken: Arguments) -> Result<LocationCommand, Conf
         }
         ("prune", []) if state.when.is_none() && taken.output.is_none() => {
             LocationAction::Prune { is_confirmed: taken.is_confirmed }
+        }
+        ("set-current", []) if state.cluster.is_none() => {
+            return Err(ConfigError::Usage(
+                "set-current needs --backup-cluster with a timeline that `kvorum snapshot list` shows",
+            ));
+        }
+        ("set-current", []) if state.when.is_none() && taken.output.is_none() => {
+            LocationAction::SetCurrent
         }
         ("drill", []) => LocationAction::Drill,
         ("dump", []) => LocationAction::Dump(Vec::new()),

@@ -1,10 +1,12 @@
 //! The checks that every member makes, whether it leads or not: could it upload, does it see the uploader's location, and
-//! would its `--restore-from` work?
+//! would its `--restore-from` work? Without a leader, it also looks at what the location has.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvorum_backup::{Error, Event, Location, Sharing, TimelineId, UploadOptions};
+use kvorum_backup::{
+    Error, Event, Location, Reach, Sharing, TimelineId, UploadOptions, list_without_leader,
+};
 use tracing::warn;
 
 use super::locations;
@@ -15,9 +17,6 @@ const ROUND_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The restore is checked in one of so many rounds, since that lists the whole location.
 const RESTORE_ROUNDS: u32 = 5;
-
-/// The time for which a test of the location's credentials counts. Each test leaves a version in a bucket that keeps them.
-const PROBE_INTERVAL: Duration = Duration::from_secs(60 * 60);
 
 pub(super) struct Checks {
     pub(super) local: Arc<LocalMember>,
@@ -32,9 +31,9 @@ impl Checks {
         let heartbeat = self.uploading.as_ref().map(|(_, options)| options.heartbeat_interval());
         let mut sharing = Sharing::default();
         let mut rounds_left = 0;
-        let mut probed_at = None;
+        let mut reach = Reach::default();
         loop {
-            self.check_access(&mut probed_at);
+            self.check_access(&mut reach);
             self.check_sharing(&mut sharing);
             if rounds_left > 0 {
                 rounds_left -= 1;
@@ -42,23 +41,38 @@ impl Checks {
                 rounds_left = RESTORE_ROUNDS - 1;
             }
             let pause = heartbeat.unwrap_or(ROUND_INTERVAL).min(ROUND_INTERVAL);
-            if self.local.executor.sleep(pause).is_err() {
+            if self.pause(pause).is_err() {
                 return;
             }
         }
     }
 
-    /// Tries the operations of an uploader, so that a lack of access shows before this member leads. `probed_at` is the time at
-    /// which the location has last accepted a probe.
-    fn check_access(&self, probed_at: &mut Option<Duration>) {
+    /// Waits for the next round. If the member has no leader meanwhile, it lists its timeline once: the doctor needs that at once.
+    fn pause(&self, time: Duration) -> Result<(), Error> {
+        let LocalMember { member, config, clock, executor, .. } = &*self.local;
+        let ends_at = clock.now() + time;
+        let mut options = self.uploading.as_ref().map(|(_, options)| options);
+        while let Some(left) = ends_at.checked_sub(clock.now()).filter(|left| !left.is_zero()) {
+            executor.sleep(left.min(config.raft.election_timeout))?;
+            let is_leaderless = member.leaderless_time() >= Some(2 * config.raft.election_timeout);
+            if let Some(options) = options.take_if(|_| is_leaderless) {
+                // The test of the access reports a location that fails.
+                drop(list_without_leader(options));
+            }
+        }
+        Ok(())
+    }
+
+    /// Tries the operations of an uploader, so that a lack of access shows before this member leads.
+    fn check_access(&self, reach: &mut Reach) {
         let Some((monitor, options)) = &self.uploading else { return };
         let LocalMember { member, status, clock, .. } = &*self.local;
         let location = &options.location;
         let state = status.state(clock.now()).unwrap_or_default();
-        let mut check = || {
-            if probed_at.is_none_or(|at| clock.now() >= at + PROBE_INTERVAL) {
+        let is_due = reach.begin_round(status.age(clock.now()), options.interval, clock.now());
+        let check = || {
+            if is_due {
                 location.check(&member.status().id.to_string())?;
-                *probed_at = Some(clock.now());
             }
             TimelineId::parse(&state.folder).map_or(Ok(()), |folder| location.check_folder(folder))
         };
@@ -66,6 +80,11 @@ impl Checks {
             Err(Error::Cancelled) => return,
             checked => checked.err(),
         };
+        if is_due || error.is_some() {
+            reach.record(error.is_none(), clock.now());
+        }
+        // A member that sees another folder than the leader would only begin a second location.
+        member.set_can_upload(reach.can_upload().filter(|can| !can || !state.is_unshared));
         if let Some(error) = error.as_ref().filter(|_| state.access_error.is_none()) {
             monitor.note(&Event::Failed(error));
         }

@@ -1,6 +1,9 @@
 //! Opens the locations that a member's settings name.
 
-use kvorum_backup::{Access, AutomaticRestore, Error, Executor, Identities, Location};
+use kvorum_backup::{
+    Access, AutomaticRestore, Error, Executor, Identities, Location, RestoreFlags,
+    heartbeat_interval,
+};
 
 use crate::config::{BackupOptions, MemberConfig};
 use crate::member::error::StartError;
@@ -49,11 +52,13 @@ pub(super) fn automatic_restore(config: &MemberConfig) -> Result<AutomaticRestor
     let options = &config.backup;
     let identities = options.identity_file.as_deref().map(Identities::read).transpose()?;
     Ok(AutomaticRestore {
-        cluster: options.cluster.clone(),
+        flags: RestoreFlags {
+            named: options.cluster.clone(),
+            ignored: options.ignored_clusters.clone(),
+        },
         identities: identities.unwrap_or_default(),
-        new_cluster: None,
-        ignored: options.ignored_clusters.clone(),
-        members_fingerprint: members_fingerprint(config),
+        takes_over: restores_own(options),
+        heartbeat_interval: heartbeat_interval(options.interval),
         may_start_empty: options.allows_empty_start,
         age_max: options.restore_age_max,
     })

@@ -5,10 +5,11 @@
 mod checks;
 mod locations;
 mod monitor;
-pub(super) mod restore;
+mod restore;
 mod source;
 mod threads;
 mod uploads;
 
 pub(super) use self::locations::open_witness;
+pub(super) use self::restore::Restorer;
 pub(super) use self::threads::{Backups, PendingBackups};

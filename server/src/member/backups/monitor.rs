@@ -3,10 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvorum_backup::{Event, Executor, FreeSpace, Health, Hold, Landmark, Saved, Span, Timeline};
+use kvorum_backup::{
+    Conflict, Event, Executor, FreeSpace, Health, Hold, Landmark, Saved, Span, Timeline,
+};
 use kvorum_consensus::{Clock, RepeatLimit, WallClock};
 use kvorum_peer::CoreMember;
-use kvorum_proto::peer::{BackupAnswer, LocationState, ReportRequest, SavedSpan};
+use kvorum_proto::peer::{BackupAnswer, LocationState, ReportRequest, SavedSpan, TimelineConflict};
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 use tracing::warn;
@@ -19,6 +21,9 @@ use crate::tasks::backup_status::BackupStatus;
 use crate::telemetry::metrics::Metrics;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The time between two questions to the leader while a defragmentation waits for its upload.
+const HURRIED_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The longest time between two questions to the leader.
 const ASK_INTERVAL_MAX: Duration = Duration::from_secs(30);
@@ -79,8 +84,10 @@ impl Monitor {
                 status.forget_requests();
                 status.update(forget_landmark);
                 self.metrics.backups.is_uploader.set(*leads);
+                self.metrics.backups.has_conflict.set(false);
             }
-            Event::Listed(timeline) => status.update(|state| show_listing(state, timeline)),
+            Event::Listed { timeline, .. } => status.update(|state| show_listing(state, timeline)),
+            Event::Compared(conflict) => self.note_conflict(*conflict),
             Event::Sent(bytes) => self.metrics.backups.sent_bytes.add(*bytes),
             Event::SavedFull => self.metrics.backups.fulls.increment(),
             Event::Saved(saved) => {
@@ -140,28 +147,65 @@ impl Monitor {
 
     /// Asks the leader what can be restored. Runs until the member stops.
     pub(super) async fn follow_leader(self: Arc<Self>, doctor: Arc<Doctor>) {
-        let LocalMember { member, config, clock, status, .. } = &*self.local;
-        let interval = config.backup.interval.clamp(POLL_INTERVAL, ASK_INTERVAL_MAX);
+        let interval = self.local.config.backup.interval.clamp(POLL_INTERVAL, ASK_INTERVAL_MAX);
         loop {
             sleep(interval).await;
-            if member.status().is_leader {
-                continue;
+            if !self.local.member.status().is_leader {
+                self.ask_uploader(&doctor, ReportRequest::default()).await;
             }
-            let asked_at = clock.now();
-            let Some((_, report)) = doctor.leader_report(ReportRequest::default()).await else {
-                continue;
-            };
-            let answered_at = clock.now();
-            if answered_at > asked_at + ANSWER_TIME_MAX {
-                continue;
+        }
+    }
+
+    /// Ends the hold on compacted changes when a defragmentation asks for that. Runs until the member stops.
+    ///
+    /// The leader uploads those changes first. If that fails, they go all the same: a defragmentation is the remedy for a full
+    /// disk, and for a secret that has to be erased.
+    pub(super) async fn release_for_erasures(self: Arc<Self>, doctor: Arc<Doctor>) {
+        loop {
+            let revision = self.local.status.next_erasure().await;
+            let time_max = self.hold.lock().held_time();
+            if timeout(time_max, self.upload_now(&doctor, revision)).await != Ok(true) {
+                warn!(
+                    url = self.url,
+                    revision,
+                    "defragmenting although the compacted changes are not uploaded: the backups may get a gap; check the location"
+                );
             }
-            let Some(uploader) = report.backups.filter(|it| it.is_uploader) else { continue };
-            // A leader of version 0.3.0 reports only what it has saved itself.
-            let location = report.location.unwrap_or_else(|| LocationState {
-                restorable_revision: Some(uploader.saved_revision).filter(|it| *it > 0),
-                ..LocationState::default()
-            });
-            let Some(revision) = location.restorable_revision else { continue };
+            self.hold.lock().release(revision);
+            self.local.status.set_released(revision);
+        }
+    }
+
+    /// True once the changes up to a revision are saved, and false if the upload fails.
+    async fn upload_now(&self, doctor: &Doctor, revision: i64) -> bool {
+        let mut first_failure_count = None;
+        while self.health.lock().revision() < Some(revision) {
+            let uploads_now = first_failure_count.is_none();
+            let request = ReportRequest { uploads_now, ..ReportRequest::default() };
+            if let Some(count) = self.ask_uploader(doctor, request).await
+                && count > *first_failure_count.get_or_insert(count)
+            {
+                return false;
+            }
+            sleep(HURRIED_INTERVAL).await;
+        }
+        true
+    }
+
+    /// Takes over what the uploader knows, if that is another member. Returns its number of failures; None if no member uploads.
+    async fn ask_uploader(&self, doctor: &Doctor, request: ReportRequest) -> Option<u64> {
+        let LocalMember { member, config, clock, status, .. } = &*self.local;
+        let asked_at = clock.now();
+        let (_, report) = doctor.leader_report(request).await?;
+        let answered_at = clock.now();
+        let uploader = report.backups.filter(|it| it.is_uploader)?;
+        // A leader of version 0.3.0 reports only what it has saved itself.
+        let location = report.location.unwrap_or_else(|| LocationState {
+            restorable_revision: Some(uploader.saved_revision).filter(|it| *it > 0),
+            ..LocationState::default()
+        });
+        let is_news = !member.status().is_leader && answered_at <= asked_at + ANSWER_TIME_MAX;
+        if let Some(revision) = location.restorable_revision.filter(|_| is_news) {
             let age = Duration::from_secs(uploader.age_seconds);
             self.health.lock().adopt(revision, age, answered_at);
             self.publish_health();
@@ -174,7 +218,32 @@ impl Monitor {
                 state.folder = location.folder;
                 state.spans = location.spans;
                 state.damaged_count = location.damaged_count;
+                state.conflict = location.conflict;
             });
+        }
+        Some(uploader.failure_count)
+    }
+
+    fn note_conflict(&self, conflict: Option<&Conflict>) {
+        let shown = conflict.map(|it| TimelineConflict {
+            current: it.current.clone(),
+            lacking_revision: it.lacking_revision,
+            rivals: it.rivals.iter().map(ToString::to_string).collect(),
+            is_shared: it.is_shared,
+            record_error: it.record_error.clone(),
+        });
+        let mut is_new = false;
+        self.local
+            .status
+            .update(|state| is_new = std::mem::replace(&mut state.conflict, shown).is_none());
+        let is_unsettled = conflict.is_some_and(|it| !it.is_shared);
+        self.metrics.backups.has_conflict.set(is_unsettled);
+        if is_new && is_unsettled {
+            warn!(
+                url = self.url,
+                "a restore from this location would not take this cluster's timeline; `kvorumctl doctor` prints the command that \
+                 settles it"
+            );
         }
     }
 

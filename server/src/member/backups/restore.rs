@@ -1,26 +1,35 @@
-//! Creates the first member of a new cluster from `--restore-from`.
+//! Creates the first member of a new cluster from `--restore-from`, and makes that cluster current.
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use kvorum_backup::{AutomaticRestore, BUMP_REVISION, Error, Executor, Fetched, Location, utc};
-use kvorum_consensus::{Bootstrap, BootstrapError, Identity, WallClock, bootstrap_member};
+use futures_util::FutureExt;
+use kvorum_backup::{
+    AutomaticRestore, BUMP_REVISION, Decision, Error, Executor, Location, Restored, Watch, Watched,
+    utc,
+};
+use kvorum_consensus::{
+    BackupWait, Bootstrap, BootstrapError, Clock, Identity, Takeover, TakeoverError, WallClock,
+    bootstrap_member,
+};
 use kvorum_disk::{Disk, RealDisk};
 use kvorum_etcd_data::{DataError, EtcdData};
 use kvorum_machine::{BackupChain, BackupCheck, EmptyState, InitialState};
+use kvorum_types::ClusterId;
+use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
 use tracing::{info, warn};
 
 use super::locations;
-use crate::config::BackupOptions;
+use crate::config::MemberConfig;
 use crate::member::etcd_data;
 use crate::member::opening::Opening;
 use crate::member::restore::{ProgressLines, describe_progress, last_change_seconds};
 
 /// The reason why `--restore-from` has made no member.
 #[derive(Debug, thiserror::Error)]
-pub(in crate::member) enum AutoRestoreError {
+enum AutoRestoreError {
     #[error("{0} has no backups: correct it, or add --allow-empty-start")]
     NoBackups(String),
     #[error(
@@ -47,6 +56,26 @@ pub(in crate::member) enum AutoRestoreError {
     Thread(#[from] io::Error),
 }
 
+/// The automatic restore of one start.
+#[derive(Clone)]
+pub(in crate::member) struct Restorer(Arc<Shared>);
+
+struct Shared {
+    config: MemberConfig,
+    clock: Clock,
+    wall_clock: WallClock,
+    show_wait: Arc<dyn Fn(&str) + Send + Sync>,
+    disk: Arc<dyn Disk>,
+    member_dir: PathBuf,
+    wal_dir: PathBuf,
+    wal: kvorum_wal::Options,
+    watch: Mutex<Watch>,
+    /// The settings and the decision of the last look at the location that has allowed a restore.
+    decided: Mutex<Option<(AutomaticRestore, Decision)>>,
+    /// Set once the member's files are complete.
+    takeover: Mutex<Option<Takeover>>,
+}
+
 struct CancelOnDrop(Executor);
 
 impl Drop for CancelOnDrop {
@@ -55,92 +84,164 @@ impl Drop for CancelOnDrop {
     }
 }
 
-/// A restore, on the thread that may block.
-struct Restore {
-    options: BackupOptions,
-    settings: AutomaticRestore,
-    needs_backup: bool,
-    wall_clock: WallClock,
-    show_wait: Arc<dyn Fn(&str) + Send + Sync>,
-    disk: Arc<dyn Disk>,
-    member_dir: PathBuf,
-    wal_dir: PathBuf,
-    wal: kvorum_wal::Options,
-    identity: Identity,
-}
+impl Restorer {
+    pub(in crate::member) fn of(Opening { spec, disk, dirs, .. }: &Opening<'_>) -> Restorer {
+        let progress = spec.progress.clone();
+        Restorer(Arc::new(Shared {
+            config: spec.config.clone(),
+            clock: spec.clock.clone(),
+            wall_clock: spec.wall_clock.clone(),
+            show_wait: Arc::new(move |text| {
+                progress.set_wait(Some(&format!("state restoring: {text}")))
+            }),
+            disk: disk.clone(),
+            member_dir: dirs.member.clone(),
+            wal_dir: dirs.wal.clone(),
+            wal: spec.wal.clone(),
+            watch: Mutex::default(),
+            decided: Mutex::default(),
+            takeover: Mutex::default(),
+        }))
+    }
 
-pub(in crate::member) async fn run(
-    Opening { spec, disk, dirs, .. }: &Opening<'_>,
-    identity: &Identity,
-    needs_backup: bool,
-) -> Result<(), AutoRestoreError> {
-    let options = spec.config.backup.clone();
-    let mut settings = locations::automatic_restore(&spec.config)?;
-    settings.may_start_empty &= !needs_backup;
-    settings.new_cluster = Some(identity.cluster);
-    let executor = Executor::new()?;
-    let location =
-        locations::restore_url(&options).map(|it| locations::open(it, &options, &executor));
-    let location = location.transpose()?;
-    // A start that is dropped cannot stop the thread, but ends its requests.
-    let _cancel = CancelOnDrop(executor);
-    let progress = spec.progress.clone();
-    let restore = Restore {
-        options,
-        settings,
-        needs_backup,
-        wall_clock: spec.wall_clock.clone(),
-        show_wait: Arc::new(move |text| {
-            progress.set_wait(Some(&format!("state restoring: {text}")))
-        }),
-        disk: disk.clone(),
-        member_dir: dirs.member.clone(),
-        wal_dir: dirs.wal.clone(),
-        wal: spec.wal.clone(),
-        identity: identity.clone(),
-    };
-    let restoring = spawn_blocking(move || match location {
-        Some(location) => restore.restore_location(&location),
-        None => restore.restore_file(),
-    });
-    restoring.await.map_err(io::Error::other)?
-}
+    /// Succeeds once a restore may begin. A file has no writer to watch for.
+    pub(in crate::member) async fn watch(&self, needs_backup: bool) -> Result<(), BackupWait> {
+        let watching = self.blocking(move |shared, executor| match shared.location(executor)? {
+            Some(location) => shared.watch(&location, needs_backup),
+            None => Ok(Ok(())),
+        });
+        watching.await.map_err(|error| BackupWait::Failed(error.to_string()))?
+    }
 
-impl Restore {
-    fn restore_file(&self) -> Result<(), AutoRestoreError> {
-        let file = self.options.restore_from.as_deref().unwrap_or_default();
-        (self.show_wait)(&format!("restoring {file}"));
-        let state = read_file(Path::new(file))?;
-        let seconds = last_change_seconds(&*state);
-        let checked = self.settings.check_age(seconds, self.wall_clock.unix_seconds());
-        checked.map_err(|error| AutoRestoreError::Source(file.into(), error.into()))?;
-        self.create(&*state, BUMP_REVISION)?;
-        self.log_restored(&*state, seconds, None);
+    /// Creates the files of the member.
+    pub(in crate::member) async fn restore(&self, identity: &Identity) -> Result<(), String> {
+        let identity = identity.clone();
+        let this = self.clone();
+        let restoring = self.blocking(move |shared, executor| match shared.location(executor)? {
+            Some(location) => {
+                let (settings, takeover) = shared.restore_location(&location, &identity)?;
+                Ok(this.takeover_of(settings, takeover))
+            }
+            None => {
+                let nothing_to_record: Takeover = Arc::new(|| async { Ok(()) }.boxed());
+                shared.restore_file(&identity).map(|()| nothing_to_record)
+            }
+        });
+        *self.0.takeover.lock() = Some(restoring.await.map_err(|error| error.to_string())?);
         Ok(())
     }
 
-    fn restore_location(&self, location: &Location) -> Result<(), AutoRestoreError> {
+    /// The last step of a restore that this start has made.
+    pub(in crate::member) fn take_takeover(&self) -> Option<Takeover> {
+        self.0.takeover.lock().take()
+    }
+
+    fn takeover_of(
+        self,
+        settings: AutomaticRestore,
+        takeover: kvorum_backup::Takeover,
+    ) -> Takeover {
+        Arc::new(move || {
+            let this = self.clone();
+            let settings = settings.clone();
+            let takeover = takeover.clone();
+            let taking = async move {
+                let work = move |shared: &Shared, executor: &Executor| {
+                    shared.take_over(executor, &settings, &takeover)
+                };
+                this.blocking(work).await.map_err(|error| match error {
+                    AutoRestoreError::Settings(error @ Error::Overtaken(_)) => {
+                        TakeoverError::Overtaken(error.to_string())
+                    }
+                    error => TakeoverError::Failed(error.to_string()),
+                })
+            };
+            taking.boxed()
+        })
+    }
+
+    /// Runs work on a thread that may block. A caller that is dropped cannot stop that thread, but ends its requests.
+    async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Shared, &Executor) -> Result<T, AutoRestoreError> + Send + 'static,
+    ) -> Result<T, AutoRestoreError> {
+        let executor = Executor::new()?;
+        let _cancel = CancelOnDrop(executor.clone());
+        let shared = self.0.clone();
+        spawn_blocking(move || work(&shared, &executor)).await.map_err(io::Error::other)?
+    }
+}
+
+impl Shared {
+    /// None if `--restore-from` names a file.
+    fn location(&self, executor: &Executor) -> Result<Option<Location>, Error> {
+        let options = &self.config.backup;
+        locations::restore_url(options)
+            .map(|url| locations::open(url, options, executor))
+            .transpose()
+    }
+
+    fn watch(
+        &self,
+        location: &Location,
+        needs_backup: bool,
+    ) -> Result<Result<(), BackupWait>, AutoRestoreError> {
         let url = location.url();
-        match self.settings.run(location, self.wall_clock.unix_seconds(), self.progress(url)) {
-            Ok(Some((state, bump))) => {
-                self.create(&state, bump)?;
-                self.record(location, &state, bump);
-                let folder = state.timeline().to_string();
-                self.log_restored(&state, Some(state.unix_seconds()), Some(folder));
-                Ok(())
+        let mut settings = locations::automatic_restore(&self.config)?;
+        settings.may_start_empty &= !needs_backup;
+        let now = self.wall_clock.unix_seconds();
+        match self.watch.lock().poll(&settings, location, &|| self.clock.now(), now) {
+            Ok(Watched::Quiet(decision)) => {
+                *self.decided.lock() = Some((settings, decision));
+                Ok(Ok(()))
             }
-            Ok(None) => {
-                self.create(&EmptyState, 0)?;
-                let cluster = self.identity.cluster;
-                info!(%cluster, url, "autopilot: bootstrapping a new cluster: all initial members are empty, and there are no backups");
-                Ok(())
-            }
-            Err(Error::Empty) if self.needs_backup => {
+            Ok(Watched::Waiting { reason, time }) => Ok(Err(BackupWait::Watching { reason, time })),
+            Err(Error::Empty) if needs_backup => {
                 Err(AutoRestoreError::NoBackupsOfExisting(url.into()))
             }
             Err(Error::Empty) => Err(AutoRestoreError::NoBackups(url.into())),
             Err(error) => Err(AutoRestoreError::Source(url.into(), error.into())),
         }
+    }
+
+    fn restore_file(&self, identity: &Identity) -> Result<(), AutoRestoreError> {
+        let file = self.config.backup.restore_from.as_deref().unwrap_or_default();
+        (self.show_wait)(&format!("restoring {file}"));
+        let state = read_file(Path::new(file))?;
+        let seconds = last_change_seconds(&*state);
+        let settings = locations::automatic_restore(&self.config)?;
+        let checked = settings.check_age(seconds, self.wall_clock.unix_seconds());
+        checked.map_err(|error| AutoRestoreError::Source(file.into(), error.into()))?;
+        self.create(identity, &*state, BUMP_REVISION)?;
+        self.log_restored(identity, &*state, seconds, None);
+        Ok(())
+    }
+
+    fn restore_location(
+        &self,
+        location: &Location,
+        identity: &Identity,
+    ) -> Result<(AutomaticRestore, kvorum_backup::Takeover), AutoRestoreError> {
+        let url = location.url();
+        let cluster = identity.cluster;
+        let (settings, decision) = self.decided.lock().take().expect("a restore follows its watch");
+        (self.show_wait)(&format!("restoring {url}"));
+        let now = self.wall_clock.unix_seconds();
+        let fetched = settings.fetch(location, decision, cluster, now, self.progress(url));
+        let Restored { state, bump, takeover } =
+            fetched.map_err(|error| AutoRestoreError::Source(url.into(), error.into()))?;
+        let Some(state) = state else {
+            self.create(identity, &EmptyState, 0)?;
+            info!(%cluster, url, "autopilot: bootstrapping a new cluster: all initial members are empty, and there are no backups");
+            return Ok((settings, takeover));
+        };
+        self.create(identity, &state, bump)?;
+        for error in state.detours() {
+            warn!(%error, "autopilot: the restore has gone around an object, and lacks nothing; check the storage of the backups");
+        }
+        let timeline = state.timeline().to_string();
+        self.log_restored(identity, &state, Some(state.unix_seconds()), Some(timeline));
+        Ok((settings, takeover))
     }
 
     /// Shows the progress in `/readyz`, and logs it.
@@ -157,32 +258,66 @@ impl Restore {
         })
     }
 
-    /// Records the heir. After a crash before this, the next start discards the member and restores again.
-    fn record(&self, location: &Location, state: &Fetched, bump: u64) {
-        for error in state.detours() {
-            warn!(%error, "autopilot: the restore has gone around an object, and lacks nothing; check the storage of the backups");
+    fn take_over(
+        &self,
+        executor: &Executor,
+        settings: &AutomaticRestore,
+        takeover: &kvorum_backup::Takeover,
+    ) -> Result<(), AutoRestoreError> {
+        let Some(location) = self.location(executor)? else { return Ok(()) };
+        let replaced = settings.take_over(&location, takeover, self.wall_clock.unix_seconds())?;
+        if settings.takes_over {
+            info!(
+                url = location.url(),
+                "autopilot: the new cluster is the current timeline of its backup location"
+            );
         }
-        // A cluster that uploads elsewhere is a copy.
-        if locations::restores_own(&self.options)
-            && let Err(error) = state.record_heir(location, self.identity.cluster, bump)
-        {
-            warn!(%error, "autopilot: cannot record this cluster as the heir of the restored one; set --backup-cluster to its id");
+        replaced.into_iter().for_each(|cluster| self.retire_witness(executor, cluster));
+        Ok(())
+    }
+
+    /// With its record, one member of the old cluster that starts again would be a second cluster. A witness's location that
+    /// is down must not keep the restored cluster from serving, so a failure is left to the operator.
+    fn retire_witness(&self, executor: &Executor, cluster: ClusterId) {
+        let Some(url) = &self.config.role.witness_url else { return };
+        let location = locations::open(url, &self.config.backup, executor);
+        match location.and_then(|location| location.delete_witness_records(cluster)) {
+            Ok(0) => {}
+            Ok(_) => {
+                info!(%cluster, "autopilot: deleted the witness record of the replaced cluster")
+            }
+            Err(error) => warn!(
+                %error,
+                records = format!("witness-{cluster}-*"),
+                "autopilot: cannot delete the witness record of the replaced cluster; delete it by hand"
+            ),
         }
     }
 
-    fn create(&self, state: &dyn InitialState, bump_revision: u64) -> Result<(), BootstrapError> {
-        let Identity { cluster, member, initial_members: members, .. } = self.identity.clone();
+    fn create(
+        &self,
+        identity: &Identity,
+        state: &dyn InitialState,
+        bump_revision: u64,
+    ) -> Result<(), BootstrapError> {
+        let Identity { cluster, member, initial_members: members, .. } = identity.clone();
         let mark_compacted = bump_revision > 0;
         let bootstrap = Bootstrap { cluster, member, members, bump_revision, mark_compacted };
-        let Restore { disk, member_dir, wal_dir, wal, .. } = self;
+        let Shared { disk, member_dir, wal_dir, wal, .. } = self;
         bootstrap_member(disk.clone(), member_dir, wal_dir, wal.clone(), state, bootstrap)
     }
 
-    /// `from` is the folder in a location, and None for a file.
-    fn log_restored(&self, state: &dyn InitialState, seconds: Option<u64>, from: Option<String>) {
-        let source = self.options.restore_from.as_deref();
+    /// `from` is the timeline in a location, and None for a file.
+    fn log_restored(
+        &self,
+        identity: &Identity,
+        state: &dyn InitialState,
+        seconds: Option<u64>,
+        from: Option<String>,
+    ) {
+        let source = self.config.backup.restore_from.as_deref();
         info!(
-            cluster = %self.identity.cluster,
+            cluster = %identity.cluster,
             url = source.filter(|_| from.is_some()),
             file = source.filter(|_| from.is_none()),
             from,

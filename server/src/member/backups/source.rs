@@ -25,12 +25,14 @@ impl Source for Monitor {
         self.local.member.status().cluster
     }
 
-    /// A cluster gets its history with the first member that has published itself.
+    /// A cluster gets its history with the first member that has published itself. A restore that may still be given up
+    /// uploads nothing.
     fn generation(&self) -> Option<u64> {
         let member = &self.local.member;
         let status = self.local.member.status();
         let is_published = || member.reader().members().iter().any(|it| !it.client_urls.is_empty());
-        (status.is_leader && !member.is_stopped() && is_published()).then_some(status.term)
+        (status.is_leader && !member.is_stopped() && !member.is_restoring() && is_published())
+            .then_some(status.term)
     }
 
     fn confirm(&self, generation: u64) -> bool {

@@ -85,6 +85,10 @@ impl PendingBackups {
             let options = Arc::new(UploadOptions {
                 source: monitor.clone(),
                 members_fingerprint: locations::members_fingerprint(&spec.config),
+                named_cluster: settings
+                    .cluster
+                    .clone()
+                    .filter(|_| locations::restores_own(settings)),
                 location: Arc::new(location),
                 recipients,
                 interval: settings.interval,
@@ -92,6 +96,7 @@ impl PendingBackups {
             });
             tasks.spawn(monitor.clone().hold_changes(components.resources.space.clone()));
             tasks.spawn(monitor.clone().follow_leader(telemetry.doctor.clone()));
+            tasks.spawn(monitor.clone().release_for_erasures(telemetry.doctor.clone()));
             let (sender, stop) = oneshot::channel();
             let uploads = Uploads { local: local.clone(), options: options.clone(), stop };
             backups.threads.push(spec.spawn_thread("kv-backup", move || uploads.run())?);
@@ -109,7 +114,9 @@ impl Backups {
     pub(in crate::member) async fn upload_rest(&mut self, was_leader: bool, time_max: Duration) {
         let Some((monitor, stop)) = self.last_upload.take() else { return };
         // Its successor may be stopping too.
-        if !was_leader && monitor.can_leave_the_rest().await {
+        if monitor.local.member.is_restoring()
+            || (!was_leader && monitor.can_leave_the_rest().await)
+        {
             return;
         }
         let (answer, answered) = oneshot::channel();

@@ -41,6 +41,9 @@ impl Uploads {
                     .finish(job.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
             }
             self.local.status.take_requests().into_iter().for_each(|it| uploader.request_full(it));
+            if self.local.status.take_hurry() {
+                uploader.hurry();
+            }
             if let Some(job) = uploader.step() {
                 running = Some(spawn(scope, job)?);
             }

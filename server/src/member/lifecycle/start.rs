@@ -298,7 +298,12 @@ impl Running {
                 observer::declare(&member).await;
             }
             let is_foreign = || transport.is_foreign();
-            if attributes::publish(member, is_foreign, config.name.clone(), client_urls).await {
+            if attributes::publish(member.clone(), is_foreign, config.name.clone(), client_urls)
+                .await
+            {
+                while member.is_restoring() {
+                    sleep(config.raft.heartbeat_interval).await;
+                }
                 info!(?endpoints, "ready to serve client requests");
                 ready.send_replace(true);
             }

@@ -9,6 +9,7 @@ pub(crate) struct BackupMetrics {
     pub(crate) saved_revision: Gauge,
     pub(crate) restorable_revision: Gauge,
     pub(crate) age_seconds: Gauge,
+    pub(crate) has_conflict: Gauge,
     pub(crate) sent_bytes: Counter,
     pub(crate) fulls: Counter,
     pub(crate) gaps: Counter,
@@ -33,6 +34,10 @@ impl BackupMetrics {
             age_seconds: registry.gauge(
                 "kvorum_backup_age_seconds",
                 "Time since the location was last seen to hold the current state, or since the start",
+            ),
+            has_conflict: registry.gauge(
+                "kvorum_backup_timeline_conflict",
+                "1 on the uploader if its timeline is not current, or a related timeline makes the location ambiguous",
             ),
             sent_bytes: registry.counter(
                 "kvorum_backup_sent_bytes_total",

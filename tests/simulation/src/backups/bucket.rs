@@ -85,9 +85,10 @@ impl Bucket {
 impl Content {
     /// The file names and contents in a folder.
     pub(super) fn files(&self, folder: &str) -> impl Iterator<Item = (&str, &Bytes)> {
-        let prefix = format!("{folder}/");
+        let prefix = if folder.is_empty() { String::new() } else { format!("{folder}/") };
         let rest = self.objects.range(prefix.clone()..);
         rest.map_while(move |(name, bytes)| Some((name.strip_prefix(&prefix)?, bytes)))
+            .filter(|(file, _)| !file.contains('/'))
     }
 
     /// Changes one byte of an object.

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kvorum_backup::{FreeSpace, Source, TimelineId};
-use kvorum_machine::InitialState;
 use kvorum_proto::entry::CommandKind;
 use kvorum_proto::wire::{
     CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest,
@@ -42,19 +41,16 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    /// Starts a cluster that is empty, or has a state with its revision raised by a number.
+    /// Starts an empty cluster.
     pub(super) fn start(
-        id: ClusterId,
-        restored: Option<(&dyn InitialState, u64)>,
         flags: &Flags,
         buckets: &[Bucket; 3],
         time: &Time,
         mut random: Random,
     ) -> Cluster {
-        let timeline = TimelineId { cluster: id, history: random.number().max(1) };
-        let log = Log::new(restored, timeline.history);
-        let marks = restored.map(|(state, _)| state.time_marks()).unwrap_or_default();
-        let model = Model::new(timeline, log.store().revision(), log.keys(), marks, time.now());
+        let timeline = TimelineId { cluster: ClusterId(1), history: random.number().max(1) };
+        let log = Log::new(timeline.history);
+        let model = Model::new(timeline, log.store().revision(), log.keys(), time.now());
         let skew_max = if random.coin() { SKEW_SECONDS_MAX } else { 0 };
         let ahead = [0, random.in_range(0..=skew_max), random.in_range(0..=skew_max)];
         let replicated =

@@ -1,10 +1,9 @@
 //! The faults of a running cluster. Most only begin here, and last while later ones come.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvorum_backup::{AutomaticRestore, Identities, Source};
+use kvorum_backup::{Choice, Identities, Source, Target};
 
 use super::bucket::Faults;
 use super::cluster::RESERVE_BYTES;
@@ -33,7 +32,7 @@ impl World {
     }
 
     fn episode(&mut self) -> Verdict {
-        match self.random.below(36) {
+        match self.random.below(33) {
             0..=4 => self.change_load(),
             5..=8 => self.change_bucket(),
             9 => self.toggle_append_only(),
@@ -46,11 +45,8 @@ impl World {
             24 => return self.stop_cleanly(),
             25 => return self.write_much_in_an_outage(),
             26..=29 if self.has_losses => return self.lose_object(),
-            30 => return self.make_copy(),
-            31 => return self.lose_all_disks(),
-            32 => return self.prune(),
-            33 => return self.refuse_reads(),
-            34 => return self.fill_bucket(),
+            30 => return self.refuse_reads(),
+            31 => return self.fill_bucket(),
             _ => {
                 self.tell("repair", "");
                 self.settle();
@@ -284,19 +280,11 @@ impl World {
             self.pass(6 * HOUR);
             self.settle();
         }
-        let restore = AutomaticRestore {
-            identities: self.identities.clone(),
-            may_start_empty: true,
-            ..AutomaticRestore::default()
-        };
         let newest = self.production.replicated().model.revision();
         for bucket in &self.buckets {
-            let restored = restore.run(&bucket.calm(), self.time.now(), Arc::new(|_, _| {}));
-            let Ok(state) = restored else { continue };
-            let revision = state.map(|(state, _)| state.point().revision);
-            require(revision == Some(newest), "OneLocation", || {
-                format!("{revision:?} of {newest}")
-            })?;
+            let restored = self.restore_from(bucket, Choice::Current, Target::Newest);
+            let Ok(revision) = restored.map(|state| state.point().revision) else { continue };
+            require(revision == newest, "OneLocation", || format!("{revision:?} of {newest}"))?;
         }
         Ok(())
     }

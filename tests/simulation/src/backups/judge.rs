@@ -4,15 +4,16 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use kvorum_backup::{
-    Choice, Error, Fetched, Selection, Source, Target, TimelineId, Timelines, fetch,
+    Choice, Error, Fetched, Selection, Source, Target, Timeline, Timelines, fetch,
 };
 use kvorum_machine::InitialState;
 
+use super::bucket::Bucket;
 use super::episodes::DELAY_SECONDS_MAX;
 use super::log::Log;
 use super::model::{Model, SKEW_SECONDS_MAX};
 use super::time::{DAY, HOUR};
-use super::world::{End, Verdict, World, require};
+use super::world::{Verdict, World, require};
 
 /// More requests than an uploader makes between its last write and the claim that follows.
 const STEP_REQUESTS_MAX: u64 = 60;
@@ -42,7 +43,21 @@ impl World {
             let is_shared = leader == Some(number) || !member.sharing.is_unshared();
             require(is_shared, "OneLocation", || format!("member {number} doubts it"))?;
         }
+        self.judge_record()?;
         self.require_newest("SavedIsRestorable")
+    }
+
+    /// A bucket may expire objects by their age, so the record has a copy that is as young as the newest full backup.
+    fn judge_record(&self) -> Verdict {
+        let timelines = Timelines::read(&self.bucket().calm()).expect("the bucket is calm");
+        let newest = timelines.all().iter().find_map(Timeline::newest_span);
+        let seconds = newest.map_or(0, |span| span.first.stamp.seconds);
+        let is_renewal =
+            |name: &String| name.starts_with("current-") && name.ends_with(&format!("-{seconds}"));
+        let is_renewed = self.bucket().content().objects.keys().any(is_renewal);
+        require(is_renewed, "RecordIsRenewed", || {
+            format!("no copy for the full backup of {seconds}")
+        })
     }
 
     /// The newest state in the bucket must be the cluster's, unless damage that is not found yet is in the way.
@@ -67,26 +82,29 @@ impl World {
         Choice::Named(self.production.timeline().to_string())
     }
 
-    /// The choice that `undo` makes.
-    pub(super) fn own_cluster(&self) -> Choice {
-        Choice::Named(self.production.timeline().cluster.to_string())
+    pub(super) fn restore(&self, timeline: Choice, target: Target) -> Result<Fetched, Error> {
+        self.restore_from(self.bucket(), timeline, target)
     }
 
-    pub(super) fn restore(&self, cluster: Choice, target: Target) -> Result<Fetched, Error> {
+    pub(super) fn restore_from(
+        &self,
+        bucket: &Bucket,
+        timeline: Choice,
+        target: Target,
+    ) -> Result<Fetched, Error> {
         let identities = self.identities.clone();
         let now = self.time.now();
         // Both ways to restore must give the same keys.
         let drops_history = now.is_multiple_of(2);
-        let selection = Selection { cluster, target, identities, now, drops_history };
-        fetch(&self.bucket().calm(), &selection, Arc::new(|_, _| {}))
+        let selection = Selection { timeline, target, identities, now, drops_history };
+        fetch(&bucket.calm(), &selection, Arc::new(|_, _| {}))
     }
 
     /// A state is one that production has had, with a lease for each key that names one.
     pub(super) fn judge_keys(&mut self, state: &Fetched) -> Verdict {
         self.count("checked state");
-        let keys = Log::open(Some((state, 0))).keys();
-        let expected =
-            self.with_model(state.timeline(), |it| it.states.get(&state.revision()).cloned())?;
+        let keys = Log::open(Some(state)).keys();
+        let expected = self.with_model(|it| it.states.get(&state.revision()).cloned());
         let is_exact = expected.is_some_and(|(expected, _)| expected == keys);
         require(is_exact, "ExactKeys", || format!("{} at {:?}", state.timeline(), state.point()))?;
         let leases: BTreeSet<i64> = state.leases().iter().map(|it| it.id.0).chain([0]).collect();
@@ -94,17 +112,8 @@ impl World {
         require(has_leases, "ExactKeys", || format!("a lease is missing at {:?}", state.point()))
     }
 
-    fn with_model<T>(
-        &self,
-        timeline: TimelineId,
-        read: impl FnOnce(&Model) -> T,
-    ) -> Result<T, End> {
-        let replicated = self.production.replicated();
-        let model =
-            self.earlier.iter().chain([&replicated.model]).find(|it| it.timeline == timeline);
-        model
-            .map(read)
-            .ok_or_else(|| End::Wrong(format!("TakesProduction: {timeline} is a test copy")))
+    fn with_model<T>(&self, read: impl FnOnce(&Model) -> T) -> T {
+        read(&self.production.replicated().model)
     }
 
     /// A time gives the revision of `get --at`, the true one if a wrong clock has misled that, or an error.
@@ -112,20 +121,16 @@ impl World {
     /// Where a clock has passed the time twice, only what the location should still hold can tell the passes apart. And the
     /// last second that a location knows may have had more writes.
     fn judge_time(&mut self, seconds: u64) -> Verdict {
-        let Ok(state) = self.restore(self.own_cluster(), Target::Time(seconds)) else {
+        let Ok(state) = self.restore(Choice::Current, Target::Time(seconds)) else {
             self.count("refused time");
             return Ok(());
         };
-        self.count(if state.timeline() == self.production.timeline() {
-            "restored time"
-        } else {
-            "time of an ancestor"
-        });
+        self.count("restored time");
         self.judge_keys(&state)?;
         let now = self.time.now();
         let oldest = now - self.production.flags.retention.window.as_secs();
         let revision = state.revision();
-        let (is_right, expected) = self.with_model(state.timeline(), |model| {
+        let (is_right, expected) = self.with_model(|model| {
             let expected = model.revision_at(seconds, now);
             let near = model.revisions_near(seconds, SKEW_SECONDS_MAX);
             let is_held =
@@ -141,7 +146,7 @@ impl World {
             };
             let is_true = model.true_revision(seconds) == revision && !near.is_empty();
             (is_right || is_true, expected)
-        })?;
+        });
         require(is_right, "ExactTime", || {
             format!(
                 "{seconds} gives revision {revision} of {}, and there it is {expected:?}",
@@ -153,13 +158,10 @@ impl World {
     fn judge_revision(&mut self) -> Verdict {
         let newest = self.production.replicated().model.revision();
         let revision = (newest + 1 - self.random.in_range(0..60)).max(1);
-        let Ok(state) = self.restore(self.own_cluster(), Target::Revision(revision)) else {
+        let Ok(state) = self.restore(Choice::Current, Target::Revision(revision)) else {
             return Ok(());
         };
-        let is_own = self.production.replicated().model.states.first_key_value().map(|it| *it.0)
-            < Some(revision);
-        let is_right = state.revision() == revision
-            && (!is_own || state.timeline() == self.production.timeline());
+        let is_right = state.revision() == revision;
         require(is_right, "ExactRevision", || format!("{revision}: {:?}", state.point()))?;
         if let Some(target) = state.fixed_target() {
             let again = self.restore(Choice::Named(state.timeline().to_string()), target);
@@ -226,8 +228,8 @@ impl World {
         }
         self.count("promised day");
         let timelines = Timelines::read(&self.bucket().calm());
-        let spans =
-            timelines.and_then(|timelines| Ok(timelines.choose(&self.own_folder())?.spans()));
+        let spans = timelines
+            .and_then(|timelines| Ok(timelines.choose(&self.own_folder())?.timeline.spans()));
         let revisions = spans.iter().flatten().map(|span| span.first.to.revision.max(first));
         let mut revisions = revisions.filter(|revision| *revision <= last);
         let is_kept =
@@ -268,7 +270,7 @@ impl World {
             return Ok(());
         }
         let restored = self.restore(self.own_folder(), Target::Newest);
-        let state = restored.map_err(|error| End::Wrong(format!("AnyPath: {error}")))?;
+        let state = restored.map_err(|error| format!("AnyPath: {error}"))?;
         if !state.detours().is_empty() {
             self.count("way around");
         }

@@ -31,13 +31,11 @@ pub(super) struct Log {
 }
 
 impl Log {
-    /// The log of a new cluster, which is empty or restored. `history` tells it from others with its id.
-    pub(super) fn new(restored: Option<(&dyn InitialState, u64)>, history: u64) -> Log {
-        let mut log = Log::open(restored);
-        if restored.is_none() {
-            let payload = Payload::Membership { encoded: Bytes::new(), members: members() };
-            log.machine.apply(log.position, payload, None).expect("the entry applies");
-        }
+    /// The log of a new cluster. `history` tells it from others with its id.
+    pub(super) fn new(history: u64) -> Log {
+        let mut log = Log::open(None);
+        let payload = Payload::Membership { encoded: Bytes::new(), members: members() };
+        log.machine.apply(log.position, payload, None).expect("the entry applies");
         log.begin_term();
         let attributes = MemberAttributes {
             member_id: 1,
@@ -49,15 +47,15 @@ impl Log {
         log
     }
 
-    /// Opens a state as a restore does, with the number by which that raises the revision.
-    pub(super) fn open(restored: Option<(&dyn InitialState, u64)>) -> Log {
+    /// Opens an empty state, or a restored one.
+    pub(super) fn open(restored: Option<&dyn InitialState>) -> Log {
         let disk = Arc::new(FaultyDisk::new());
-        if let Some((state, bump_revision)) = restored {
+        if let Some(state) = restored {
             let bootstrap = Bootstrap {
                 membership: Bytes::new(),
                 members: members(),
-                bump_revision,
-                mark_compacted: bump_revision > 0,
+                bump_revision: 0,
+                mark_compacted: false,
             };
             kvorum_machine::bootstrap(state, disk.clone(), Path::new(DIR), bootstrap)
                 .expect("a verified state can be restored");

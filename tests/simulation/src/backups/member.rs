@@ -20,7 +20,6 @@ use super::time::Time;
 /// The flags that all members have.
 #[derive(Clone)]
 pub(super) struct Flags {
-    pub(super) members_fingerprint: u64,
     pub(super) interval: Duration,
     pub(super) retention: Retention,
     pub(super) recipients: Recipients,
@@ -84,7 +83,8 @@ impl Member {
         let connection = bucket.connect(true);
         let options = Arc::new(UploadOptions {
             source: source.clone(),
-            members_fingerprint: flags.members_fingerprint,
+            members_fingerprint: 1,
+            named_cluster: None,
             location: Arc::new(connection.location()),
             recipients: flags.recipients.clone(),
             interval: flags.interval,

@@ -1,4 +1,5 @@
-//! Simulates weeks of continuous backups from one seed: uploads, retention, lineage and restores.
+//! Simulates weeks of continuous backups from one seed: retention, scrubs, and restores by time. Timelines, clones and the
+//! automatic restore are in the seeds of the main simulation, beside the faults of Raft.
 //!
 //! Uploader, restore and state machine are the real ones. Weeks of Raft's heartbeats would take hours, so a cluster here is
 //! one log with three members, of which one leads, and a deposed one may not know that yet.
@@ -8,12 +9,11 @@
 //! | `time`, `bucket` | the true time; a store that is slow, fails, loses objects and refuses deletes |
 //! | `log`, `model` | the state machine of a cluster; what it has been through, and what its uploaders have called saved |
 //! | `member`, `cluster`, `world` | who uploads, and the passing of time |
-//! | `episodes`, `disasters` | faults, and restores |
+//! | `episodes` | faults |
 //! | `judge` | a restore gives exactly the model's state or an error, and what is promised can be restored |
 
 mod bucket;
 mod cluster;
-mod disasters;
 mod episodes;
 mod judge;
 mod log;

@@ -43,17 +43,11 @@ pub(super) struct Claims {
 }
 
 impl Model {
-    pub(super) fn new(
-        timeline: TimelineId,
-        revision: i64,
-        keys: Keys,
-        marks: Vec<TimeMark>,
-        now: u64,
-    ) -> Model {
+    pub(super) fn new(timeline: TimelineId, revision: i64, keys: Keys, now: u64) -> Model {
         Model {
             timeline,
             states: BTreeMap::from([(revision, (keys, now))]),
-            marks,
+            marks: Vec::new(),
             clock: vec![(now, revision)],
             jumps: Vec::new(),
             claims: Claims::default(),

@@ -5,7 +5,7 @@ use std::fmt;
 use std::time::Duration;
 
 use super::time::DAY;
-use super::world::{End, World};
+use super::world::World;
 
 /// The result of a seed.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -27,10 +27,7 @@ pub fn run(seed: u64) -> Outcome {
     let mut world = World::draw(seed);
     let began = world.time.now();
     let end = began + world.random.in_range(10..=28) * DAY;
-    let wrong = match world.run_until(end) {
-        Ok(()) | Err(End::NothingToRestore) => None,
-        Err(End::Wrong(wrong)) => Some(wrong),
-    };
+    let wrong = world.run_until(end).err();
     let time = Duration::from_secs(world.time.now() - began);
     Outcome { seed, time, counts: world.counts, wrong, story: world.story }
 }

@@ -1,18 +1,15 @@
-//! The clusters around one location, and the passing of time.
+//! The cluster and its location, and the passing of time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvorum_backup::{Identities, Recipients, Retention, TimelineId};
-use kvorum_machine::InitialState;
+use kvorum_backup::{Identities, Recipients, Retention};
 use kvorum_random::Random;
-use kvorum_types::ClusterId;
 
 use super::bucket::{Bucket, Faults, UNREADABLE};
 use super::cluster::Cluster;
 use super::member::Flags;
-use super::model::Model;
 use super::time::{DAY, HOUR, MINUTE, Time};
 
 /// Public and secret keys of `age`, for this simulation only.
@@ -27,15 +24,8 @@ pub(super) const KEYS: [(&str, &str); 2] = [
     ),
 ];
 
-/// The reason why a run ends early.
-pub(super) enum End {
-    /// A rule is broken.
-    Wrong(String),
-    /// The cluster is lost, and the bucket has lost its backups. That is allowed.
-    NothingToRestore,
-}
-
-pub(super) type Verdict = Result<(), End>;
+/// The rule that is broken, and how.
+pub(super) type Verdict = Result<(), String>;
 
 pub(super) struct World {
     pub(super) time: Time,
@@ -47,16 +37,6 @@ pub(super) struct World {
     /// True if the bucket may lose objects.
     pub(super) has_losses: bool,
     pub(super) production: Cluster,
-    /// A test copy that runs beside it.
-    pub(super) copy: Option<Cluster>,
-    /// The models of the clusters that were production before, the oldest first.
-    pub(super) earlier: Vec<Model>,
-    /// True once a cluster uploads that is nobody's heir.
-    pub(super) is_unclear: bool,
-    /// The ids of all test copies.
-    pub(super) copies: Vec<ClusterId>,
-    /// The value of `--backup-cluster`.
-    pub(super) named: Option<TimelineId>,
     /// The index in [`KEYS`] of the recipient, and all secret keys.
     pub(super) recipient: Option<usize>,
     pub(super) identities: Identities,
@@ -81,7 +61,6 @@ impl World {
         let recipient = random.one_in(6).then_some(0);
         let window = Duration::from_secs([2 * HOUR, DAY, DAY][random.in_range(0..3)]);
         let flags = Flags {
-            members_fingerprint: 1,
             interval: Duration::from_secs(random.in_range(5..=30) * MINUTE),
             retention: Retention { window, days: [0, 3, 7, 7][random.in_range(0..4)] },
             recipients: recipients(recipient),
@@ -93,18 +72,13 @@ impl World {
         }
         let clients = Random::new(random.number());
         World {
-            production: Cluster::start(ClusterId(1), None, &flags, &buckets, &time, clients),
+            production: Cluster::start(&flags, &buckets, &time, clients),
             began: time.now(),
             time,
             has_losses: random.one_in(3),
             random,
             buckets,
             is_unshared,
-            copy: None,
-            earlier: Vec::new(),
-            is_unclear: false,
-            copies: Vec::new(),
-            named: None,
             recipient,
             identities: Identities::parse(&KEYS.map(|(_, secret)| secret).join("\n"))
                 .expect("keys"),
@@ -140,10 +114,10 @@ impl World {
         let mut request_at = self.next_request();
         loop {
             if self.time.now() >= request_at {
-                self.clusters().for_each(Cluster::serve);
+                self.production.serve();
                 request_at = self.next_request();
             }
-            let wait = self.clusters().filter_map(Cluster::step).min();
+            let wait = self.production.step();
             let now = self.time.now();
             if now >= end {
                 return;
@@ -169,25 +143,6 @@ impl World {
         self.request_seconds = request_seconds;
     }
 
-    /// Starts a cluster with the flags of production from a state, whose revision is raised by a number.
-    pub(super) fn start(&mut self, id: ClusterId, state: &dyn InitialState, bump: u64) -> Cluster {
-        let clients = Random::new(self.random.number());
-        let flags = &self.production.flags;
-        Cluster::start(id, Some((state, bump)), flags, &self.buckets, &self.time, clients)
-    }
-
-    /// Starts a cluster on other machines, with production's flags for the backups.
-    pub(super) fn start_copy(&mut self, id: ClusterId, state: &dyn InitialState) -> Cluster {
-        let clients = Random::new(self.random.number());
-        let flags = Flags { members_fingerprint: 2, ..self.production.flags.clone() };
-        self.copies.push(id);
-        Cluster::start(id, Some((state, 0)), &flags, &self.buckets, &self.time, clients)
-    }
-
-    fn clusters(&mut self) -> impl Iterator<Item = &mut Cluster> {
-        [&mut self.production].into_iter().chain(&mut self.copy)
-    }
-
     /// Some requests come in one second, or in the next.
     fn next_request(&mut self) -> u64 {
         let Some(average) = self.request_seconds else { return u64::MAX };
@@ -203,5 +158,5 @@ pub(super) fn recipients(index: Option<usize>) -> Recipients {
 
 /// Fails with the name of a rule, and what has happened.
 pub(super) fn require(holds: bool, rule: &str, what: impl FnOnce() -> String) -> Verdict {
-    if holds { Ok(()) } else { Err(End::Wrong(format!("{rule}: {}", what()))) }
+    if holds { Ok(()) } else { Err(format!("{rule}: {}", what())) }
 }

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use kvorum_consensus::{
-    Autopilot, Bootstrap, Decision, Directory, Fact, Host, Identity, Lobby, NotStarted, StartError,
-    StartSettings, Workers, bootstrap_member,
+    Autopilot, BackupWait, Bootstrap, Decision, Directory, Fact, Host, Identity, Lobby, NotStarted,
+    StartError, StartSettings, Workers, bootstrap_member,
 };
 use kvorum_machine::EmptyState;
 use kvorum_proto::peer::{DiscoverReply, DiscoveredMember, JoinReply, Newcomer};
@@ -161,7 +161,11 @@ impl Host for Machine<'_> {
         std::future::pending().await
     }
 
-    async fn restore(&self, identity: &Identity, _needs_backup: bool) -> Result<(), String> {
+    async fn watch_backups(&self, _needs_backup: bool) -> Result<(), BackupWait> {
+        Ok(())
+    }
+
+    async fn restore(&self, identity: &Identity) -> Result<(), String> {
         let Directory { disk, member_dir, wal_dir } =
             self.world.directory(self.me).expect("a run ends with its machine");
         let Identity { cluster, member, initial_members: members, .. } = identity.clone();

@@ -9,8 +9,7 @@ use kvorum_simulation::{backups, jobs};
 const SEEDS: u64 = 32;
 
 /// Signs that the episodes happen, and that the judge has something to judge. Each must show in some seed.
-const SIGNS: [&str; 12] = [
-    "automatic restore",
+const SIGNS: [&str; 8] = [
     "clean stop",
     "clock jump",
     "lost object",
@@ -18,10 +17,7 @@ const SIGNS: [&str; 12] = [
     "promised day",
     "promised time",
     "refused time",
-    "restore by hand",
     "restored time",
-    "test copy",
-    "time of an ancestor",
 ];
 
 #[test]

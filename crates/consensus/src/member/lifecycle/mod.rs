@@ -23,4 +23,6 @@ pub use self::files::{
     remove_log_files, remove_member_files,
 };
 pub use self::inspect::{Fact, ForgetError, Inspection};
-pub use self::starting::{Host, Identity, Lobby, NotStarted, StartSettings, start_member};
+pub use self::starting::{
+    BackupWait, Host, Identity, Lobby, NotStarted, StartSettings, start_member,
+};

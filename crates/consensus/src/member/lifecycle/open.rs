@@ -75,6 +75,14 @@ pub(crate) fn open_log<E: Environment>(
             "the log ended in an incomplete write, as after a crash: removed that write, no action needed"
         );
     }
+    // Only the autopilot completes an attempt. With any other start, the operator has taken the restored data over.
+    let has_autopilot = setup.settings.autopilot.is_some() && !setup.settings.force_new_cluster;
+    if !has_autopilot {
+        directory.record_attempt(id, 0).map_err(disk_error)?;
+    }
+    if !has_autopilot || !matches!(state, State::Restoring { .. }) {
+        directory.remove(&RESTORING).map_err(disk_error)?;
+    }
     let has_voted = wal.recovered.vote.is_some_and(|vote| vote.term > 0);
     let is_unused = !has_voted && wal.recovered.last.or(wal.recovered.purged).is_none();
     let state = match state {
@@ -138,7 +146,6 @@ fn forget_earlier_id(directory: &Directory, has_log: bool) -> io::Result<()> {
 
 /// Deletes the files of other states, so that the directory says what the running member is.
 fn remove_stale_files(directory: &Directory, state: &State) -> io::Result<()> {
-    directory.remove(&RESTORING)?;
     directory.remove(&UNUSABLE)?;
     // These files do no harm if they stay as they are, and the member has to start on a full disk too.
     if !state.is_without_data() {

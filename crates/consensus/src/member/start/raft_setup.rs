@@ -19,8 +19,8 @@ use crate::raft::adapters::{
 };
 use crate::raft::witness::Witness;
 use crate::raft::{
-    Confirmations, LeadershipTracker, Progress, RaftMember, RoundTrips, SyncReports,
-    WithdrawnReport,
+    Confirmations, LeadershipTracker, Progress, RaftMember, RestoreAttempt, RoundTrips,
+    SyncReports, WithdrawnReport,
 };
 use crate::storage::Transfers;
 
@@ -88,6 +88,7 @@ pub(super) async fn build_raft<E: Environment>(
         progress: Progress::default(),
         round_trips,
         witness,
+        attempt: RestoreAttempt::default(),
         stop: stop.clone(),
         admitted: watch::Sender::new(false),
     })

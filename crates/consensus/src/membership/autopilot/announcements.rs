@@ -112,12 +112,17 @@ impl<E: Environment> Pilot<E> {
         let removed =
             sender.map(|it| MemberId(it.member_id)).filter(|id| self.raft.has_removed(*id));
         let removal = removed.map(|id| self.peers.dialer.refusal(self.raft.removal_of(id)));
-        let holder_id = self.raft.id.0;
-        JoinDeferral { holder_id, removal: removal.unwrap_or_default(), ..JoinDeferral::default() }
+        JoinDeferral {
+            holder_id: self.raft.id.0,
+            removal: removal.unwrap_or_default(),
+            cluster_id: self.raft.settings.cluster.0,
+            is_attempt_learner: self.is_attempt_learner(),
+            ..JoinDeferral::default()
+        }
     }
 
     /// Version 0.3.0 takes it for the request of a member with unusable data, which has no id to ask for.
-    fn announcement(&self, autopilot: &Autopilot) -> Newcomer {
+    pub(super) fn announcement(&self, autopilot: &Autopilot) -> Newcomer {
         let cluster_id = self.raft.settings.cluster.0;
         let member_id = self.raft.id.0;
         Newcomer {

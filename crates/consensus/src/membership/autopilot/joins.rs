@@ -87,6 +87,7 @@ impl<E: Environment> Pilot<E> {
             is_bootstrap,
             known_urls: self.known_urls.lock().urls.clone(),
             was_removed_by_force: former.is_some_and(|id| self.may_be_forced_out(MemberId(id))),
+            attempt_quorum: self.raft.attempt.quorum(),
         }))
     }
 

@@ -75,7 +75,7 @@ impl<E: Environment> Pilot<E> {
         };
         Facts {
             members: members.iter().map(listed).collect(),
-            spare: self.spare(autopilot, members),
+            spare: self.spare(autopilot, members).filter(|_| !self.raft.attempt.must_take_over()),
             is_scaling_down: scaling != Step::Done,
             needs_voter: scaling == Step::AddVoter,
             voters_wanted: self.voters_wanted(members),
@@ -85,22 +85,29 @@ impl<E: Environment> Pilot<E> {
         }
     }
 
-    /// The learner that gets the next vote, if any has caught up.
-    fn spare(&self, autopilot: &Autopilot, members: &[Member]) -> Option<MemberId> {
-        let deployment = |member: &Member| self.health.deployment_of(member.id);
+    /// The learners that have caught up, and could get a vote.
+    pub(super) fn ready_learners<'a>(
+        &self,
+        members: &'a [Member],
+    ) -> impl Iterator<Item = &'a Member> {
         // A learner publishes its client URLs through the log, and an observer declares itself before that.
         let is_ready = |member: &&Member| {
             !member.client_urls.is_empty()
-                && !deployment(member).is_stopping
+                && !self.health.deployment_of(member.id).is_stopping
                 && self.raft.keeps_up(member.id, self.raft.election_timeout() / 2)
         };
+        members.iter().filter(|it| it.is_learner && !it.is_observer).filter(is_ready)
+    }
+
+    /// The learner that gets the next vote, if any has caught up.
+    fn spare(&self, autopilot: &Autopilot, members: &[Member]) -> Option<MemberId> {
+        let deployment = |member: &Member| self.health.deployment_of(member.id);
         let spare = |member: &Member| Spare {
             id: member.id,
             placement: deployment(member).placement,
             rank: self.health.candidacies.of(member.id).rank(),
         };
-        let learners = members.iter().filter(|it| it.is_learner && !it.is_observer);
-        let spares: Vec<Spare> = learners.filter(is_ready).map(spare).collect();
+        let spares: Vec<Spare> = self.ready_learners(members).map(spare).collect();
         // The zone of a voter that is being replaced is free.
         let stays = |member: &&Member| {
             let downtime = self.health.peer_health.downtimes.with_quorum(member.id);

@@ -8,6 +8,7 @@
 //! | `scale_down` | the leader, and a member that stops | removes the members that an orchestrator no longer runs |
 //! | `address` | every member | keeps its own peer URLs listed |
 //! | `announcements` | every member | makes the cluster known where no member answers |
+//! | `attempt` | the members of an automatic restore | asks the peers whether the restore can be completed |
 //!
 //! The joining member's side is `member::lifecycle::starting`. Every decision is an ordinary change of the members, so it needs a quorum.
 //! It is made from the current list, and nothing is left to finish for the next leader: a voter is removed in the same entry that
@@ -15,6 +16,7 @@
 
 mod address;
 mod announcements;
+mod attempt;
 mod joins;
 mod known_urls;
 mod maintenance;

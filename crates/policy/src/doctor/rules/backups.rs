@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kvorum_proto::admin::Severity::Warning;
-use kvorum_proto::peer::{BackupState, LocationState, Report};
+use kvorum_proto::peer::{BackupState, LocationState, Report, TimelineConflict};
 
 use crate::doctor::facts::Facts;
 use crate::doctor::finding::{Findings, critical_if};
@@ -28,6 +28,12 @@ pub(crate) fn check(facts: &Facts, findings: &mut Findings) {
         None => check_snapshots(facts, findings),
     }
     check_recipients(facts, findings);
+    // The followers only repeat what the uploader has told them.
+    let uploader = restorable(facts).and_then(|it| it.member.report()?.location.as_ref());
+    let conflict = uploader.and_then(|location| Some((location, location.conflict.as_ref()?)));
+    if let Some((location, conflict)) = conflict {
+        check_timelines(location, conflict, findings);
+    }
     for (member, report) in facts.reports() {
         if let Some(location) = &report.location {
             check_location(member, location, findings);
@@ -37,6 +43,9 @@ pub(crate) fn check(facts: &Facts, findings: &mut Findings) {
 
 /// The state of the backups, as a sentence.
 pub(crate) fn describe(facts: &Facts) -> String {
+    if let Some(choice) = describe_choice(facts).filter(|_| !facts.has_leader()) {
+        return choice;
+    }
     match (restorable(facts), snapshot_age(facts)) {
         (Some(it), _) if states(facts).any(|(_, state)| state.is_uploader) => it.describe(),
         (Some(it), _) => format!("no member uploads; {}", it.describe()),
@@ -46,6 +55,72 @@ pub(crate) fn describe(facts: &Facts) -> String {
             format!("no --backup-url, and no snapshot in {}", time(facts.uptime_seconds()))
         }
     }
+}
+
+/// Without a quorum, the operator has to choose between a force and a restore, by the revisions that each would give.
+fn describe_choice(facts: &Facts) -> Option<String> {
+    let spans = facts.reports().filter_map(|(_, report)| report.location.as_ref()?.spans.last());
+    let saved = spans.map(|span| span.to_revision).max()?;
+    let (member, report) = facts.reports().find(|(it, _)| it.id() == facts.view.member_id)?;
+    let last_index = report.raft.as_ref().map_or(0, |raft| raft.last_index);
+    let unapplied = match last_index.saturating_sub(report.applied_index) {
+        0 => String::new(),
+        count => format!(", and a force would apply {count} more of its log entries"),
+    };
+    Some(format!(
+        "no member uploads; the location has revision {saved}; {} has revision {}{unapplied}",
+        member.name(),
+        facts.view.revision
+    ))
+}
+
+fn check_timelines(location: &LocationState, conflict: &TimelineConflict, findings: &mut Findings) {
+    let LocationState { url, folder, .. } = location;
+    let settle = format!("kvorum snapshot set-current {url} --backup-cluster {folder}");
+    let rivals = conflict.rivals.join(", ");
+    let (kind, evidence, remedy) = match conflict {
+        TimelineConflict { record_error: Some(error), .. } => (
+            "backup-ambiguous",
+            format!("the record of the current timeline cannot be used: {error}"),
+            format!("if reads of the location work: {settle}"),
+        ),
+        TimelineConflict { is_shared: true, current, .. } => (
+            "backup-shared",
+            format!(
+                "another cluster uploads to {url} too, so a restore needs --backup-cluster: {}",
+                current.as_ref().unwrap_or(&rivals)
+            ),
+            format!(
+                "give each cluster its own path in --backup-url; once the others have left: {settle}"
+            ),
+        ),
+        TimelineConflict { current: Some(current), lacking_revision, .. } => (
+            "backup-not-current",
+            match lacking_revision {
+                Some(revision) => format!(
+                    "timeline {current} is current, and may have acknowledged writes that this cluster lacks, up to revision \
+                     {revision}; this cluster uploads to {folder}"
+                ),
+                None => {
+                    format!("timeline {current} is current, and this cluster uploads to {folder}")
+                }
+            },
+            format!(
+                "if this cluster is production, and has the right data: {settle}. If it is a copy, give it another \
+                 --backup-url. If it has lost data, see docs/operate/disaster-recovery.md"
+            ),
+        ),
+        TimelineConflict { current: None, .. } => (
+            "backup-ambiguous",
+            format!(
+                "this cluster's timeline is current, but a restore would wait because of {rivals}"
+            ),
+            format!(
+                "if this cluster is production, stop the other or give it another --backup-url; then {settle}"
+            ),
+        ),
+    };
+    findings.add(critical_if(conflict.lacking_revision.is_some()), kind, None, evidence, remedy);
 }
 
 /// True if the backups have an age that needs attention.
@@ -140,8 +215,8 @@ fn check_location(member: &Member, location: &LocationState, findings: &mut Find
         let remedy = match folder.is_empty() {
             true => "correct the flags; kvorum snapshot list URL shows the clusters".to_owned(),
             false => format!(
-                "its backups are at --restore-from {url} --backup-cluster {folder}; --restore-ignore leaves out a copy, and \
-                 kvorum snapshot prune {url} --backup-cluster {folder} removes earlier clusters"
+                "its backups are at --restore-from {url}, in timeline {folder}: make that current with kvorum snapshot \
+                 set-current {url} --backup-cluster {folder}, and remove --backup-cluster and --restore-ignore"
             ),
         };
         findings.add(Warning, "restore-stuck", Some(member), evidence, remedy);

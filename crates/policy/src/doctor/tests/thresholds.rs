@@ -2,7 +2,7 @@
 
 use kvorum_proto::peer::{
     BackupState, Capacity, ClusterView, ExpiredLeases, Latency, LeaseCount, LocationState,
-    PeerLatency, Report,
+    PeerLatency, Report, TimelineConflict,
 };
 
 use super::sample::{healthy, of};
@@ -132,6 +132,27 @@ fn backups_are_judged_by_any_member_that_has_heard_of_them() {
          Warning no-backup m0: leads, and has no --backup-url: no member uploads"
     );
     assert_eq!(of(&facts).backups, "no member uploads; revision 7 saved 10 minutes ago");
+}
+
+#[test]
+fn a_timeline_that_is_not_current_is_critical_only_if_the_cluster_may_lack_writes() {
+    let found_with = |conflict| {
+        with(|report| {
+            report.backups = Some(BackupState { is_uploader: true, ..BackupState::default() });
+            let conflict = Some(conflict);
+            report.location = Some(LocationState { conflict, ..LocationState::default() });
+        })
+    };
+    let other = || TimelineConflict { current: Some("a-1".into()), ..TimelineConflict::default() };
+    for (conflict, expected) in [
+        (TimelineConflict { lacking_revision: Some(7), ..other() }, "Critical backup-not-current"),
+        (other(), "Warning backup-not-current"),
+        (TimelineConflict { is_shared: true, ..other() }, "Warning backup-shared"),
+        (TimelineConflict { current: None, ..other() }, "Warning backup-ambiguous"),
+    ] {
+        let found = found_with(conflict);
+        assert!(found.starts_with(expected), "{found}");
+    }
 }
 
 #[test]

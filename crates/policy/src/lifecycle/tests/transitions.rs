@@ -9,8 +9,8 @@ use kvorum_proto::peer::{BootstrapOffer, DiscoveredMember, Joined, ProbeReply, S
 
 use super::samples::*;
 use crate::lifecycle::{
-    Action, Answer, Event, FirstStart, Flags, Force, ForceFlag, MemberLists, OldAddress, Opened,
-    Original, OtherCluster, Pods, Refusals, Search, State, decide,
+    Action, Answer, Attempt, AttemptPeer, BackupSource, Event, FirstStart, Flags, Force, ForceFlag,
+    MemberLists, OldAddress, Opened, Original, OtherCluster, Pods, Refusals, Search, State, decide,
 };
 
 const HEAD: &str = "\
@@ -46,6 +46,7 @@ impl Table {
         table.add_searches();
         table.add_first_starts();
         table.add_restarts();
+        table.add_attempts();
         table.add_refusals();
         table
     }
@@ -62,6 +63,7 @@ impl Table {
             Event::Restart(_) => 6,
             Event::ForceApplied { .. } => 7,
             Event::Refusals(_) => 8,
+            Event::Attempt(_) => 9,
         });
         writeln!(self.text, "\n{name}").unwrap();
         for (detail, state) in states() {
@@ -121,8 +123,11 @@ impl Table {
             search(Answer::Listed(Joined { was_removed_by_force, ..Joined::default() }))
         };
         let all_empty = || search(Answer::Offer(offer(2)));
-        let mut restores = search(Answer::Offer(BootstrapOffer { restores: true, ..offer(2) }));
-        restores.restores = true;
+        let restores = |backup| Search {
+            restores: true,
+            backup,
+            ..search(Answer::Offer(BootstrapOffer { restores: true, ..offer(2) }))
+        };
         let down = || search(Answer::Failed("refused".into()));
         for (name, search) in [
             ("a leader lists its new id", listed(false)),
@@ -132,7 +137,12 @@ impl Table {
                 "all peers are empty, in a StatefulSet",
                 Search { pods: Pods::NotAsked, ..all_empty() },
             ),
-            ("all peers are empty, with --restore-from", restores),
+            ("all peers are empty, with --restore-from", restores(BackupSource::NotWatched)),
+            (
+                "all peers are empty, and the backups are watched",
+                restores(BackupSource::Waiting("watching".into())),
+            ),
+            ("all peers are empty, and the backups are quiet", restores(BackupSource::Ready)),
             ("a peer is down", down()),
             ("a peer is down for 20 election timeouts", Search { elapsed: seconds(20), ..down() }),
         ] {
@@ -188,6 +198,33 @@ impl Table {
         self.add("ForceApplied: it is not alone", forcing, Event::ForceApplied { is_alone: false });
     }
 
+    fn add_attempts(&mut self) {
+        use AttemptPeer::{Empty, Learner, MayContinue, OtherCluster};
+        let first = |caught_up_count, peer| Attempt {
+            quorum: 2,
+            must_take_over: true,
+            committed_voter_count: 1,
+            is_learner: false,
+            caught_up_count,
+            peers: vec![Learner, peer],
+        };
+        let learner = |peer| Attempt { must_take_over: false, is_learner: true, ..first(0, peer) };
+        for (name, attempt) in [
+            ("the first member is alone", first(0, Empty)),
+            ("a majority has joined the first member", first(1, Empty)),
+            ("a peer of the first member has joined another cluster", first(1, OtherCluster)),
+            ("the first member does not answer a learner", learner(MayContinue)),
+            ("the first member answers a learner that it is empty", learner(Empty)),
+            (
+                "the first member is empty, and this one may have a vote",
+                Attempt { is_learner: false, ..learner(Empty) },
+            ),
+            ("a majority votes", Attempt { committed_voter_count: 2, ..learner(Empty) }),
+        ] {
+            self.add(&format!("Attempt: {name}"), autopilot(), Event::Attempt(&attempt));
+        }
+    }
+
     fn add_refusals(&mut self) {
         let none = || Refusals { voters: vec![ME, PEER, THIRD], ..Refusals::default() };
         let forced = |answered: &[_]| {
@@ -221,7 +258,7 @@ fn label(action: &Action) -> String {
 #[test]
 fn every_state_with_every_kind_of_event_has_the_pinned_action() {
     let table = Table::of_all_events();
-    assert_eq!(table.kinds.len(), 9);
+    assert_eq!(table.kinds.len(), 10);
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/lifecycle/transitions.txt");
     if env::var_os("UPDATE_GENERATED").is_some() {
         fs::write(&path, &table.text).unwrap();
@@ -242,7 +279,7 @@ fn no_transition_breaks_an_invariant() {
             Action::Vote | Action::WriteFirstEntry | Action::Force | Action::Open => {
                 assert!(!has_ended && state != State::SettingAside, "{state:?}: {action:?}");
             }
-            Action::Bootstrap | Action::Join(_) | Action::Restore { .. } => {
+            Action::Bootstrap | Action::Join(_) | Action::Restore(_) => {
                 assert!(state.is_without_data(), "{state:?} would overwrite data: {action:?}");
             }
             Action::SetAside { .. } => assert!(state.problem().is_some(), "{state:?}"),

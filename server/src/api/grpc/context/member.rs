@@ -7,6 +7,7 @@ use kvorum_consensus::{
     Backup, BackupError, BackupOptions, FatalError, Leadership, LeaseError, MemberChange,
     MemberChangeError, ReadBarrierError, Reconfiguration, Status, TimeToLive, TransferError,
 };
+use kvorum_machine::BackupBase;
 use kvorum_machine::Member;
 use kvorum_machine::quota::Quotas;
 use kvorum_mvcc::{RangeOptions, Read, ReadError, StoreReader};
@@ -85,6 +86,11 @@ impl GuardedMember {
         self.0.is_spare()
     }
 
+    /// The reason why a member of an automatic restore serves no client yet.
+    pub(crate) fn restore_wait(&self) -> Option<String> {
+        self.0.restore_wait()
+    }
+
     pub(crate) fn has_vote(&self) -> bool {
         self.0.has_vote()
     }
@@ -148,6 +154,15 @@ impl GuardedMember {
         auth_state: BackupOptions,
     ) -> Result<Backup, BackupError> {
         self.0.backup(auth_state).await
+    }
+
+    /// True if a backup is of this cluster, or of one from which this cluster was restored or forced.
+    pub(crate) async fn descends_from(
+        &self,
+        _: &Permit,
+        backup: &BackupBase,
+    ) -> Result<bool, BackupError> {
+        Ok(backup.is_ancestor_of(&self.0.pin().await?, self.0.status().cluster))
     }
 
     /// Compares the data of all members.

@@ -299,11 +299,15 @@ impl<'a> IncomingCall<'a> {
         audited: &Audited,
     ) -> Result<Answered, CallError> {
         let IncomingCall { context, method, headers, caller, .. } = *self;
+        if let Some(reason) = context.member.restore_wait() {
+            return Box::pin(starting::answer_before_service(context, method.path, reason)).await;
+        }
         if starting::must_wait(context, headers, method) {
             Box::pin(starting::wait(context)).await?;
         }
         if context.awaits_auth() {
-            return Box::pin(starting::answer_before_auth(context, method.path)).await;
+            let reason = starting::AWAITS_AUTH.to_owned();
+            return Box::pin(starting::answer_before_service(context, method.path, reason)).await;
         }
         let account = &caller.account;
         let start_stream = match &method.handler {

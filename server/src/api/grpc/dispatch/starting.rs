@@ -22,6 +22,10 @@ use crate::api::grpc::wire::reply::{self, Answered, ReplyBody};
 /// The wait of a call at a member that joins by autopilot. It throttles the retries of a client with no other endpoint.
 pub(crate) const JOIN_WAIT: Duration = Duration::from_millis(100);
 
+/// The reason why a member with `--root-password-file` serves no client yet.
+pub(super) const AWAITS_AUTH: &str =
+    "the member waits for a quorum that enables authentication, as --root-password-file asks";
+
 /// A call that requires a leader waits for an election timeout divided by this, counted from the loss of the last one.
 const ELECTION_WAIT_DIVISOR: u32 = 4;
 
@@ -53,14 +57,15 @@ pub(crate) fn still_joining() -> Response<ReplyBody> {
     reply::with_error(CallError::Joining)
 }
 
-/// Answers a call while authentication has yet to be enabled. Clients are sent on to another member, after a pause.
-pub(super) async fn answer_before_auth(
+/// Answers a call while a restore has yet to end, or authentication has yet to be enabled. The doctor gets the reason. Other
+/// clients are sent on to another member, after a pause.
+pub(super) async fn answer_before_service(
     context: &Context,
     path: &str,
+    reason: String,
 ) -> Result<Answered, CallError> {
     if path == table::VIEW {
-        let reason = "the member waits for a quorum that enables authentication, as --root-password-file asks";
-        return doctor::waiting(&context.config.name, reason.to_owned()).map(Answered::One);
+        return doctor::waiting(&context.config.name, reason).map(Answered::One);
     }
     tokio::time::sleep(JOIN_WAIT).await;
     Err(CallError::Joining)

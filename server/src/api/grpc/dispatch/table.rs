@@ -108,6 +108,7 @@ pub(crate) static METHODS: &[Method] = &[
     unary("/kvorum.admin.v1.Heap/Profile", Root, |call| heap::profile(call).boxed()).for_learners().listing(),
 
     response_stream("/kvorum.admin.v1.Backup/Increment", Root, |call| snapshot::increment(call).boxed()).for_learners_with_data().with_password(),
+    unary("/kvorum.admin.v1.Ancestry/Check", AnyUser, |call| snapshot::check_ancestry(call).boxed()),
     unary("/kvorum.admin.v1.Location/Status", Root, |call| location::status(call).boxed()).for_learners(),
     unary("/kvorum.admin.v1.Location/Save", Root, |call| location::save(call).boxed()).for_learners(),
     unary("/kvorum.admin.v1.Data/Compare", Root, |call| maintenance::compare(call).boxed()),

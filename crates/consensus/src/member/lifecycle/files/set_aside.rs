@@ -29,7 +29,7 @@ use kvorum_machine::old_layout;
 use kvorum_types::MemberId;
 
 use super::Directory;
-use super::formats::{ID, RESTORING, STARTS, WAL_LOCATION};
+use super::formats::{ID, LIFECYCLE, RESTORING, Record, STARTS, WAL_LOCATION};
 use super::owned::{self, DEFAULT_WAL_DIR};
 use crate::environment::{StartError, disk_error};
 
@@ -133,7 +133,17 @@ impl Directory {
         Ok(kvorum_wal::discard_unused(&*self.disk, &self.wal_dir)?)
     }
 
-    /// Deletes what an interrupted restore has written. No member has run on it.
+    /// Records that the member with this id belongs to an attempt that ends with so many voters, or with 0 to none.
+    pub(crate) fn record_attempt(&self, member: MemberId, attempt_quorum: u32) -> io::Result<()> {
+        let record = self.read(&LIFECYCLE)?.filter(|record| record.member == member);
+        let record = record.unwrap_or(Record { member, ..Record::default() });
+        match record.attempt_quorum == attempt_quorum {
+            true => Ok(()),
+            false => self.write(&LIFECYCLE, &Record { attempt_quorum, ..record }),
+        }
+    }
+
+    /// Deletes the data of an attempt to restore. It has served no client.
     pub(crate) fn discard_restore(&self) -> io::Result<()> {
         // A restore writes its log under the saved id. Another log is on a volume that was missing then.
         let owner = self.readable_identity()?.map(|identity| identity.member);
@@ -142,6 +152,8 @@ impl Directory {
         if is_restored_log {
             owned::of_log(&*self.disk, &self.wal_dir)?.remove(&*self.disk)?;
         }
+        // The next attempt must not be taken for this one, whose cluster id follows from the ids of its members.
+        self.remove(&ID)?;
         self.remove(&RESTORING)
     }
 

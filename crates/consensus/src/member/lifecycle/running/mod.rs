@@ -4,10 +4,12 @@
 //! |---|---|
 //! | `first_start` | a member without data |
 //! | `restart` | a member with data, also a moved or a forced one |
+//! | `attempt` | a member of an automatic restore, until a majority votes |
 //! | `refusals` | every member, for as long as it runs |
 //!
 //! `task` carries the actions out, and `saver` writes what the running member learns into its directory.
 
+mod attempt;
 mod first_start;
 mod refusals;
 mod restart;
@@ -22,6 +24,7 @@ use parking_lot::Mutex;
 use super::files::Directory;
 use crate::environment::Environment;
 use crate::health::Health;
+use crate::membership::autopilot::Pilot;
 use crate::membership::{Changes, Configure};
 use crate::peers::Peers;
 use crate::raft::RaftMember;
@@ -34,6 +37,7 @@ pub(crate) struct Lifecycle<E: Environment> {
     raft: Arc<RaftMember<E>>,
     health: Arc<Health<E>>,
     peers: Arc<Peers<E::Transport>>,
+    pilot: Arc<Pilot<E>>,
     configure: Arc<Configure>,
     transfers: Transfers,
     directory: Directory,
@@ -50,6 +54,7 @@ impl<E: Environment> Lifecycle<E> {
             raft: raft.clone(),
             health: health.clone(),
             peers: raft.peers.clone(),
+            pilot: saver.pilot.clone(),
             configure: configure.clone(),
             transfers: saver.transfers.clone(),
             directory: saver.directory.clone(),

@@ -9,7 +9,7 @@ use super::refusals::forced_peers;
 use crate::environment::Environment;
 use crate::member::lifecycle::files::Directory;
 use crate::member::lifecycle::files::formats::{
-    FORCED_PEERS, Format, KNOWN_URLS, LIFECYCLE, Record, STARTS, WITNESS,
+    FORCED_PEERS, Format, KNOWN_URLS, LIFECYCLE, RESTORING, Record, STARTS, WITNESS,
 };
 use crate::membership::autopilot::{KnownUrls, Pilot};
 use crate::peers::PeerList;
@@ -18,7 +18,7 @@ use crate::storage::Transfers;
 
 /// The task that keeps the files current, and their content.
 pub(crate) struct Saver<E: Environment> {
-    pilot: Arc<Pilot<E>>,
+    pub(super) pilot: Arc<Pilot<E>>,
     pub(super) transfers: Transfers,
     pub(super) directory: Directory,
     record: Record,
@@ -40,6 +40,9 @@ impl<E: Environment> Saver<E> {
         let record = record.unwrap_or(Record { member: raft.id, ..Record::default() });
         let forced_peers = directory.read(&FORCED_PEERS)?.unwrap_or_default();
         let known_urls = directory.read(&KNOWN_URLS)?.unwrap_or_default();
+        let must_take_over = directory.has(&RESTORING)?;
+        raft.attempt.set_must_take_over(must_take_over);
+        raft.attempt.set_quorum(record.attempt_quorum.max(must_take_over.into()));
         raft.peers.refusals.split_peers.lock().clone_from(&record.split_peers);
         raft.peers.refusals.forced_peers.lock().clone_from(&forced_peers);
         pilot.known_urls.lock().clone_from(&known_urls);
@@ -90,8 +93,8 @@ impl<E: Environment> Saver<E> {
         let raft = &self.pilot.raft;
         let mut split_peers = raft.peers.refusals.split_peers.lock().clone();
         split_peers.retain(|id| !raft.has_removed(*id));
-        if split_peers != self.record.split_peers {
-            let record = Record { split_peers, ..self.record };
+        let record = Record { split_peers, attempt_quorum: raft.attempt.quorum(), ..self.record };
+        if record != self.record {
             self.write(&LIFECYCLE, record.clone()).await?;
             self.record = record;
         }

@@ -75,7 +75,7 @@ impl<E: Environment> Lifecycle<E> {
         if has_first_entry {
             self.stand_again().await;
         }
-        std::future::pending().await
+        self.run_attempt().await
     }
 
     /// Records the state in which the member exits, and returns the error for its program.
@@ -101,6 +101,7 @@ impl<E: Environment> Lifecycle<E> {
             Exit::OtherCluster { peer } => FatalError::other_cluster_at(
                 &self.peers.addresses.for_log(peer).unwrap_or_default(),
             ),
+            Exit::AttemptLost => self.give_attempt_up().await,
             Exit::NoQuorum => FatalError::NotAdmitted,
             Exit::SplitBrain(peer) => FatalError::split(format_args!(
                 "member {peer} has another, and no quorum is left for this one"

@@ -71,6 +71,20 @@ impl<E> From<StartError> for NotStarted<E> {
     }
 }
 
+/// The reason why a restore may not begin yet.
+#[derive(Clone, Debug)]
+pub enum BackupWait {
+    /// The old cluster may still run.
+    Watching {
+        /// The reason, for the operator.
+        reason: String,
+        /// The time until the next look.
+        time: Duration,
+    },
+    /// No backup can be restored, for this reason.
+    Failed(String),
+}
+
 /// The program that runs a member: its way to the peers before the member has an id, and to the operator.
 pub trait Host: Sync {
     /// An open member.
@@ -104,13 +118,18 @@ pub trait Host: Sync {
     /// Lets the lobby answer on the peer ports until the future is dropped. Returns only if that is impossible.
     fn serve_lobby(&self, lobby: Arc<Lobby>) -> impl Future<Output = Self::Error> + Send;
 
-    /// Creates the files of this member of a new cluster from a backup, if [`Autopilot::restores`]. Fails with the reason.
-    /// With `needs_backup` it fails without a backup, whatever the operator allows.
-    fn restore(
+    /// Looks at the backups, if [`Autopilot::restores`]. Succeeds once a restore may begin. With `needs_backup` it fails
+    /// without a backup, whatever the operator allows.
+    fn watch_backups(
         &self,
-        _identity: &Identity,
         _needs_backup: bool,
-    ) -> impl Future<Output = Result<(), String>> + Send {
+    ) -> impl Future<Output = Result<(), BackupWait>> + Send {
+        async { Err(BackupWait::Failed("this program reads no backups".to_owned())) }
+    }
+
+    /// Creates the files of the only voter of a new cluster, from the backup that was watched. Fails with the reason. Once that
+    /// member is open, the host has to call [`Member::set_takeover`](crate::Member::set_takeover).
+    fn restore(&self, _identity: &Identity) -> impl Future<Output = Result<(), String>> + Send {
         async { Err("this program reads no backups".to_owned()) }
     }
 

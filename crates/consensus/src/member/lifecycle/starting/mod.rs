@@ -9,6 +9,6 @@ mod member_lists;
 mod search;
 mod start;
 
-pub use self::host::{Host, Identity, NotStarted, StartSettings};
+pub use self::host::{BackupWait, Host, Identity, NotStarted, StartSettings};
 pub use self::lobby::Lobby;
 pub use self::start::start_member;

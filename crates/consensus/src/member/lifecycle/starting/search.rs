@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use kvorum_policy::lifecycle::{
-    Action, Event, Flags, MembersWithData, Pods, RETRY_ELECTIONS, Search, State, Wait, decide,
+    Action, BackupSource, Event, Flags, MembersWithData, Pods, RETRY_ELECTIONS, Search, State,
+    Wait, decide,
 };
 use kvorum_proto::peer::join_reply::Outcome;
 use kvorum_proto::peer::{FormerIdentity, Joined, Newcomer, Node};
 use kvorum_types::MemberId;
 
-use super::host::Host;
+use super::host::{BackupWait, Host};
 use super::lobby::Lobby;
 use crate::environment::{Autopilot, Clock, Runtime, random};
 use crate::member::lifecycle::files::formats::{HOLDERS, ID};
@@ -44,6 +45,7 @@ pub(super) struct Searcher<'a, H> {
     /// The time at which a peer first said that this member's name is in use, and how long that has lasted.
     duplicate: Option<(Duration, Duration)>,
     counts_pods_at: Duration,
+    watches_backups_at: Duration,
     warns_at: Duration,
 }
 
@@ -80,6 +82,7 @@ impl<'a, H: Host> Searcher<'a, H> {
             former,
             duplicate: None,
             counts_pods_at: Duration::ZERO,
+            watches_backups_at: Duration::ZERO,
             warns_at: FIRST_WARNING_ELECTIONS * flags.election_timeout,
         };
         let drawn = if former.is_none() { directory.drawn_id()? } else { None };
@@ -105,6 +108,7 @@ impl<'a, H: Host> Searcher<'a, H> {
             match decide(self.state, &self.flags, Event::Search(&self.facts)) {
                 Action::Wait(wait) => self.report(&wait),
                 Action::AskForPods => self.count_pods::<R>().await,
+                Action::WatchBackups { needs_backup } => self.watch_backups(needs_backup).await,
                 action => {
                     let with_data = with_data_after(&action, &last_url);
                     return Ok((action, with_data));
@@ -169,6 +173,9 @@ impl<'a, H: Host> Searcher<'a, H> {
         if self.host.orchestrator().is_some() && self.facts.elapsed >= self.counts_pods_at {
             self.facts.pods = Pods::NotAsked;
         }
+        if self.facts.elapsed >= self.watches_backups_at {
+            self.facts.backup = BackupSource::NotWatched;
+        }
         for (id, url) in self.lobby.take_callers() {
             // At its own URL this member would find itself empty, and forget the caller.
             let url = url.filter(|url| !self.facts.own.peer_urls.contains(url));
@@ -192,6 +199,26 @@ impl<'a, H: Host> Searcher<'a, H> {
         self.counts_pods_at = self.clock.now() + RETRY_ELECTIONS * self.flags.election_timeout;
     }
 
+    /// The search goes on between two looks, so a member joins its cluster as soon as that answers again.
+    async fn watch_backups(&mut self, needs_backup: bool) {
+        let retry_time = RETRY_ELECTIONS * self.flags.election_timeout;
+        let (backup, time) = match self.host.watch_backups(needs_backup).await {
+            Ok(()) => (BackupSource::Ready, retry_time),
+            Err(BackupWait::Watching { reason, time }) => {
+                tracing::info!(
+                    reason,
+                    "autopilot: all initial members are empty: waiting before a restore"
+                );
+                (BackupSource::Waiting(reason), time)
+            }
+            Err(BackupWait::Failed(error)) => {
+                (BackupSource::Waiting(log_failed_restore(&error)), retry_time)
+            }
+        };
+        self.facts.backup = backup;
+        self.watches_backups_at = self.clock.now() + time;
+    }
+
     /// Shows and logs what this member waits for.
     fn report(&mut self, wait: &Wait) {
         let state = self.state.name();
@@ -207,6 +234,8 @@ impl<'a, H: Host> Searcher<'a, H> {
                 "autopilot: not bootstrapping: the StatefulSet has pods that --initial-cluster does not list, and they may have the data; \
                  list them, and restart this pod"
             ),
+            // Each look at the backups has logged its result.
+            Wait::ForBackup(_) => {}
             _ => tracing::warn!(
                 state,
                 reasons = %wait,
@@ -228,6 +257,15 @@ fn with_data_after(action: &Action, url: &str) -> MembersWithData {
         replier.or(others().next()).inspect(|node| with_data.add(MemberId(node.id), Some(url)));
     }
     with_data
+}
+
+/// Returns the reason for the wait.
+pub(super) fn log_failed_restore(error: &str) -> String {
+    tracing::error!(
+        error,
+        "autopilot: all initial members are empty, and no backup can be restored: retrying; see the error"
+    );
+    format!("no backup can be restored: {error}")
 }
 
 fn new_id<R: Runtime>() -> MemberId {

@@ -14,9 +14,9 @@ use tracing::{info, warn};
 use super::host::{Host, Identity, NotStarted, StartSettings};
 use super::lobby::Lobby;
 use super::member_lists;
-use super::search::Searcher;
+use super::search::{Searcher, log_failed_restore};
 use crate::environment::{Autopilot, Decision, Runtime, StartError, disk_error};
-use crate::member::lifecycle::files::formats::{HOLDERS, ID, KNOWN_URLS, RESTORING};
+use crate::member::lifecycle::files::formats::{HOLDERS, ID, KNOWN_URLS};
 use crate::member::lifecycle::files::{Directory, Found, state_after_failed_start};
 use crate::membership::autopilot::KnownUrls;
 
@@ -157,8 +157,8 @@ impl<H: Host> Start<'_, H> {
                 self.host.count(Decision::SetAside);
                 joined
             }
-            Action::Restore { joined, needs_backup } => {
-                return Ok(self.restore::<R>(Identity::of(joined), needs_backup).await?);
+            Action::Restore(joined) => {
+                return Ok(self.restore::<R>(Identity::of(joined), autopilot).await?);
             }
             Action::Open => {
                 info!(
@@ -174,6 +174,7 @@ impl<H: Host> Start<'_, H> {
     /// Saves what a member with autopilot must know if it restarts before its first entry.
     fn take_identity(&self, joined: Joined, with_data: &MembersWithData) -> io::Result<Identity> {
         self.directory.write(&ID, &Some(MemberId(joined.member_id)))?;
+        self.directory.record_attempt(MemberId(joined.member_id), joined.attempt_quorum)?;
         self.directory.write_or_remove(&HOLDERS, with_data)?;
         let known_urls = KnownUrls { urls: joined.known_urls.clone(), is_forced: false };
         self.directory.write(&KNOWN_URLS, &known_urls)?;
@@ -188,24 +189,25 @@ impl<H: Host> Start<'_, H> {
         Ok(identity)
     }
 
-    /// Restores a new cluster. None after a failure and a pause: the peers are asked again then.
+    /// Restores a new cluster, whose only voter is this member. None after a failure and a pause: the peers are asked again then.
+    ///
+    /// The file `restoring` stays until the cluster has become current, so a restart before that repeats the restore.
     async fn restore<R: Runtime>(
         &self,
-        identity: Identity,
-        needs_backup: bool,
+        mut identity: Identity,
+        autopilot: &Autopilot,
     ) -> Result<Option<Identity>, StartError> {
+        let quorum = (identity.initial_members.len() / 2 + 1).min(autopilot.voters.max(1));
+        identity.initial_members.retain(|member| member.id == identity.member);
         self.directory.begin_restore()?;
-        if let Err(error) = self.host.restore(&identity, needs_backup).await {
+        if let Err(error) = self.host.restore(&identity).await {
             self.directory.discard_restore().map_err(disk_error)?;
-            tracing::error!(
-                error,
-                "autopilot: all initial members are empty, and no backup can be restored: retrying; see the error"
-            );
-            self.host.show_wait(Some(&format!("state empty: no backup can be restored: {error}")));
+            self.host.show_wait(Some(&format!("state empty: {}", log_failed_restore(&error))));
             R::sleep(RETRY_ELECTIONS * self.flags.election_timeout).await;
             return Ok(None);
         }
-        self.directory.remove(&RESTORING).map_err(disk_error)?;
+        let quorum = u32::try_from(quorum).unwrap_or(u32::MAX);
+        self.directory.record_attempt(identity.member, quorum).map_err(disk_error)?;
         self.host.count(Decision::Bootstrap);
         Ok(Some(Identity { initial_members: Vec::new(), initialise: false, ..identity }))
     }

@@ -18,8 +18,10 @@ use http::header::USER_AGENT;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use kvorum_consensus::{Backup, BackupFormat, BackupOptions};
 use kvorum_machine::BackupBase;
+use kvorum_machine::BackupDigest;
 use kvorum_policy::catch_up::IdleTimeout;
 use kvorum_proto::admin::IncrementRequest;
+use kvorum_proto::admin::{CheckAncestryRequest, CheckAncestryResponse};
 use kvorum_proto::api::etcdserverpb::{SnapshotRequest, SnapshotResponse};
 use kvorum_proto::errors::EtcdError;
 use tracing::{info, warn};
@@ -96,6 +98,16 @@ pub(crate) async fn increment(call: Call<'_>) -> Result<Messages, CallError> {
     let base =
         BackupBase::parse(&header, &digest).map_err(|error| CallError::bad_setting(&error))?;
     send(call, BackupOptions { since: Some(base), ..BackupOptions::default() }).await
+}
+
+/// Tells whether a backup file is of this cluster, or of one of its ancestors.
+pub(crate) async fn check_ancestry(call: Call<'_>) -> Result<Bytes, CallError> {
+    let CheckAncestryRequest { header } = call.accept()?;
+    // Only an increment needs the digest.
+    let backup = BackupBase::parse(&header, &BackupDigest::default());
+    let backup = backup.map_err(|error| CallError::bad_setting(&error))?;
+    let is_own = call.context.member.descends_from(&call.permit, &backup).await?;
+    frame(&CheckAncestryResponse { cluster_id: backup.cluster().0, is_own })
 }
 
 async fn send(call: Call<'_>, options: BackupOptions) -> Result<Messages, CallError> {

@@ -1,0 +1,276 @@
+//! All timelines of a location, as they were listed, and their family tree.
+
+use crate::current::{Choice, Record, Stored};
+use crate::error::Error;
+use crate::location::Location;
+use crate::name::{Object, TimelineId};
+use crate::plan::{Plan, Target};
+use crate::timeline::Timeline;
+
+/// The timelines of a location, and its record.
+#[derive(Clone, Debug)]
+pub struct Timelines {
+    timelines: Vec<Timeline>,
+    pub(crate) stored: Stored,
+}
+
+impl Timelines {
+    /// Lists a location. Folders with foreign names are not entered.
+    pub fn read(location: &Location) -> Result<Timelines, Error> {
+        Timelines::read_beside(location, None)
+    }
+
+    /// Lists a location, of which one timeline may have been listed already.
+    pub(crate) fn read_beside(
+        location: &Location,
+        known: Option<&Timeline>,
+    ) -> Result<Timelines, Error> {
+        // The record comes first. A timeline that takes over meanwhile is then missing from it, which is on the safe side.
+        let stored = Stored::read(location)?;
+        let mut timelines = Vec::from_iter(known.cloned());
+        let folders = location.store().folders()?;
+        let ids = folders.iter().filter_map(|name| TimelineId::parse(name));
+        for id in ids.filter(|id| known.is_none_or(|known| known.id != *id)) {
+            timelines.push(match Timeline::read(location, id) {
+                Err(Error::Refused(error)) => Timeline::unlisted(id, error),
+                listed => listed?,
+            });
+        }
+        let timelines = Timelines::sorted(timelines, stored);
+        if timelines.all().is_empty() {
+            refuse_folder_of_timeline(location)?;
+        }
+        Ok(timelines)
+    }
+
+    #[cfg(test)]
+    pub(crate) fn of(timelines: Vec<Timeline>, record: Option<Record>) -> Timelines {
+        Timelines::sorted(timelines, Stored::of(record))
+    }
+
+    fn sorted(mut timelines: Vec<Timeline>, stored: Stored) -> Timelines {
+        timelines.retain(Timeline::exists);
+        timelines.sort_by_cached_key(|timeline| {
+            (timeline.history().first().map_or(u64::MAX, |it| it.stamp.seconds), timeline.id)
+        });
+        Timelines { timelines, stored }
+    }
+
+    /// The timelines, in the order of their oldest objects.
+    pub fn all(&self) -> &[Timeline] {
+        &self.timelines
+    }
+
+    /// The timeline with this id, if it exists.
+    pub fn get(&self, id: TimelineId) -> Option<&Timeline> {
+        self.timelines.iter().find(|timeline| timeline.id == id)
+    }
+
+    /// Writes a record that follows the listed one, and reads it back. Fails if another has been written meanwhile.
+    pub fn replace_record(&self, location: &Location, record: &Record) -> Result<(), Error> {
+        self.stored.replace(location, record)?;
+        let stored = Stored::read(location)?;
+        match stored.record().map_err(Error::Request)? {
+            Some(read) if read.current.cluster == record.current.cluster => Ok(()),
+            _ => Err(Error::Request("another timeline was made current meanwhile".to_owned())),
+        }
+    }
+
+    /// Stores the derived record of a location that has none, before a change makes it impossible to derive. An ambiguous
+    /// location keeps its notes instead, because they may describe the successions of several clusters.
+    pub(crate) fn store_derived_record(&self, location: &Location) -> Result<(), Error> {
+        match (self.stored_record(), self.record()) {
+            (Ok(None), Ok(record))
+                if record.current_timeline(self).is_some() && record.rivals(self).is_empty() =>
+            {
+                self.stored.replace(location, &record)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// True if `id` is `ancestor`, or a child of it in any generation.
+    pub fn descends_from(&self, id: TimelineId, ancestor: TimelineId) -> bool {
+        let ancestors = std::iter::successors(Some(id), |id| self.get(*id)?.parent());
+        ancestors.take(self.timelines.len() + 1).any(|id| id == ancestor)
+    }
+
+    /// True if a timeline is `earlier`, or continues it. Before version 0.5.0 a forced cluster named no parent, so a later
+    /// timeline with the same cluster id counts too.
+    pub(crate) fn has_branched_off(&self, timeline: &Timeline, earlier: &Timeline) -> bool {
+        let position = |id| self.timelines.iter().position(|it| it.id == id);
+        self.descends_from(timeline.id, earlier.id)
+            || (timeline.id.cluster == earlier.id.cluster
+                && position(timeline.id) > position(earlier.id)
+                && !self.descends_from(earlier.id, timeline.id))
+    }
+
+    /// The highest revision that a timeline is known to have had which a successor of `source` replaces, or which continues
+    /// `source`.
+    pub fn highest_revision(&self, source: TimelineId) -> i64 {
+        let replaced = self.replaced_with(source);
+        let counts =
+            |it: &&Timeline| replaced.contains(&it.id) || self.descends_from(it.id, source);
+        let ends = self.timelines.iter().filter(counts).filter_map(Timeline::end);
+        ends.map(|end| end.point.revision).max().unwrap_or(0)
+    }
+
+    /// The first revision of the current timeline, if that has no backups. Its cluster may have served later revisions.
+    pub fn unsaved_revision(&self) -> Option<i64> {
+        let record = self.record().ok()?;
+        let is_saved = record.current_timeline(self).and_then(Timeline::end).is_some();
+        (!is_saved).then_some(record.current.first_revision)
+    }
+
+    /// The timeline that holds a state, and the objects to read. That is the chosen timeline, or an earlier one.
+    pub(crate) fn find(
+        &self,
+        choice: &Choice,
+        target: Target,
+        now: u64,
+    ) -> Result<(Timeline, Plan, Target), Error> {
+        let chosen = self.choose(choice)?;
+        let target = if target == Target::Newest { chosen.newest } else { target };
+        let chosen = chosen.timeline;
+        for timeline in self.with_earlier(chosen, target).into_iter().map(Timeline::with_damaged) {
+            match timeline.plan(target, now) {
+                Ok(Some(plan)) => return Ok((timeline, plan, target)),
+                Ok(None) => {}
+                Err(Error::NotFound(reason)) if timeline.id != chosen.id => {
+                    return Err(too_old(chosen, &format!("; in {}, {reason}", timeline.id)));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        let parent = chosen.parent().and_then(|id| self.get(id)).map(|parent| {
+            format!("; it was restored from {}, which --backup-cluster can name", parent.id)
+        });
+        Err(too_old(chosen, &parent.unwrap_or_default()))
+    }
+
+    /// A timeline, and those that may hold a target from before its beginning, the newest first.
+    fn with_earlier<'a>(&'a self, timeline: &'a Timeline, target: Target) -> Vec<&'a Timeline> {
+        let earlier: Vec<&Timeline> = match target {
+            Target::Newest | Target::Index(_) => Vec::new(),
+            // A time belongs to the timeline that was current then.
+            Target::Time(_) => {
+                let record = self.record_preferring(&|ids| ids.contains(&timeline.id));
+                let succession = record.map(|it| it.succession(self)).unwrap_or_default();
+                let predecessors = succession.into_iter().skip_while(|id| *id != timeline.id);
+                predecessors.skip(1).filter_map(|id| self.get(id)).collect()
+            }
+            // After the restore, parent and child may have used the same revisions for different changes.
+            Target::Revision(revision) => {
+                let parent_with_revision = |child: &&Timeline| {
+                    let origin = child.origin()?;
+                    let parent = self.get(child.parent()?)?;
+                    let mut shared = parent.history().into_iter().map(|it| it.point);
+                    let has_it =
+                        shared.any(|it| it.index <= origin.index && it.revision >= revision);
+                    has_it.then_some(parent)
+                };
+                let ancestors = std::iter::successors(Some(timeline), parent_with_revision);
+                ancestors.take(self.timelines.len()).skip(1).collect()
+            }
+        };
+        [timeline].into_iter().chain(earlier).collect()
+    }
+}
+
+/// Fails if the URL leads into the folder of one timeline, which would pass for an empty location.
+fn refuse_folder_of_timeline(location: &Location) -> Result<(), Error> {
+    let url = location.url().trim_end_matches('/');
+    let Some((parent, folder)) = url.rsplit_once('/') else { return Ok(()) };
+    let Some(id) = TimelineId::parse(folder) else { return Ok(()) };
+    let files = location.store().list("")?;
+    match files.iter().any(|(file, bytes)| Object::parse(id, file, *bytes).is_some()) {
+        true => Err(Error::Setting(format!(
+            "this is the folder of one cluster: use {parent}, with --backup-cluster {id}"
+        ))),
+        false => Ok(()),
+    }
+}
+
+fn too_old(timeline: &Timeline, more: &str) -> Error {
+    let first = timeline.fulls().next().map(|full| format!(", which begin with {}", full.end()));
+    Error::NotFound(format!(
+        "that state is older than all backups of cluster {}{}{more}",
+        timeline.id,
+        first.unwrap_or_default()
+    ))
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use kvorum_types::ClusterId;
+
+    use super::*;
+    use crate::current::Current;
+    use crate::name::tests::{changes, full};
+    use crate::note::Note;
+
+    pub(crate) fn id(cluster: u64) -> TimelineId {
+        TimelineId { cluster: ClusterId(cluster), history: 7 }
+    }
+
+    pub(crate) fn from(cluster: u64, index: u64) -> Note {
+        Note::Origin(id(cluster).at(index))
+    }
+
+    pub(crate) fn of_version_0_3(cluster: u64, [begin, end]: [u64; 2], notes: &[Note]) -> Timeline {
+        let objects =
+            [full(begin), changes(begin, end)].map(|it| Object { timeline: id(cluster), ..it });
+        Timeline::new(id(cluster), objects.to_vec(), notes.to_vec())
+    }
+
+    pub(crate) fn cluster(cluster: u64, times: [u64; 2], notes: &[Note]) -> Timeline {
+        of_version_0_3(cluster, times, &[notes, &[Note::Scrubbed(0)]].concat())
+    }
+
+    /// A location in which each of these timelines has been made current in turn.
+    pub(crate) fn succession(timelines: &[Timeline]) -> Timelines {
+        let mut record = None;
+        for (at, timeline) in timelines.iter().enumerate() {
+            let location = Timelines::of(timelines[..=at].to_vec(), record);
+            record = Some(location.record_for(Current::of(timeline.id), Some(timeline.id)));
+        }
+        Timelines::of(timelines.to_vec(), record)
+    }
+
+    #[test]
+    fn a_time_is_in_the_timeline_that_was_current_and_a_revision_in_an_ancestor() {
+        let location = succession(&[
+            cluster(1, [10, 20], &[]),
+            cluster(2, [30, 40], &[from(1, 15)]),
+            cluster(3, [50, 60], &[from(1, 10)]),
+        ]);
+        let found = |target| {
+            let found = location.find(&Choice::Current, target, 1000);
+            found.map(|(timeline, ..)| timeline.id.cluster.0).map_err(|error| error.to_string())
+        };
+        assert_eq!(found(Target::Newest), Ok(3));
+        assert_eq!(found(Target::Time(35)), Ok(2));
+        assert_eq!(found(Target::Time(12)), Ok(1));
+        assert_eq!(found(Target::Revision(10)), Ok(1));
+        for target in [Target::Time(9), Target::Time(45), Target::Revision(12)] {
+            let error = found(target).unwrap_err();
+            assert!(error.contains("older than all backups of cluster 3-7"), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_copy_has_no_times_before_its_beginning() {
+        let timelines = vec![cluster(1, [10, 20], &[]), cluster(2, [30, 40], &[from(1, 10)])];
+        let named = Choice::Named("2".to_owned());
+        assert!(Timelines::of(timelines, None).find(&named, Target::Time(15), 1000).is_err());
+    }
+
+    #[test]
+    fn the_revisions_of_predecessors_and_children_count_and_those_of_strangers_do_not() {
+        let mut timelines = vec![cluster(1, [10, 20], &[]), cluster(2, [30, 400], &[from(1, 20)])];
+        let record = succession(&timelines).record().ok();
+        timelines.extend([cluster(3, [50, 500], &[from(2, 40)]), cluster(4, [60, 900], &[])]);
+        let location = Timelines::of(timelines, record);
+        assert_eq!(location.highest_revision(id(1)), 500);
+    }
+}

@@ -1,0 +1,88 @@
+//! Takes a member of an automatic restore to the end of its attempt, or gives the attempt up.
+
+use std::sync::Arc;
+
+use kvorum_policy::lifecycle::{Action, Event, Exit};
+
+use super::Lifecycle;
+use crate::environment::{Environment, FatalError};
+use crate::member::lifecycle::files::formats::RESTORING;
+use crate::raft::TakeoverError;
+
+impl<E: Environment> Lifecycle<E> {
+    /// Returns only if the member has to exit, or its disk fails. Call it once the member votes.
+    pub(super) async fn run_attempt(&self) -> Result<Exit, FatalError> {
+        let attempt = &self.raft.attempt;
+        let mut peers = None;
+        let mut asks_at = self.raft.now() + self.raft.election_timeout();
+        while attempt.is_pending() {
+            // An answer counts only for the decision right after it.
+            if self.raft.now() >= asks_at {
+                peers = Some(self.pilot.ask_about_attempt().await);
+                asks_at = self.raft.now() + self.raft.election_timeout();
+            }
+            match self.decide(Event::Attempt(&self.pilot.attempt_facts(peers.take()))) {
+                Action::Serve => {
+                    tracing::info!(
+                        "autopilot: a majority of the initial members votes: serving clients"
+                    );
+                    attempt.set_quorum(0);
+                }
+                Action::TakeOver if !self.take_over().await? => return Ok(Exit::AttemptLost),
+                Action::Exit(exit) => return Ok(exit),
+                Action::Wait(wait) => *attempt.wait.lock() = wait.to_string(),
+                _ => {}
+            }
+            E::sleep(self.raft.heartbeat_interval() / 4).await;
+        }
+        std::future::pending().await
+    }
+
+    /// False if the attempt is lost. After a failed request it is still pending, and tries again.
+    async fn take_over(&self) -> Result<bool, FatalError> {
+        let attempt = &self.raft.attempt;
+        // The host sets it right after the member is open.
+        let Some(takeover) = attempt.takeover.get() else { return Ok(true) };
+        match takeover().await {
+            Ok(()) => {
+                // From the first promotion on, a restart must keep the data.
+                let directory = self.directory.clone();
+                let removed = self.transfers.run(move || directory.remove(&RESTORING)).await;
+                removed.flatten().map_err(|error| FatalError::Log(Arc::new(error)))?;
+                attempt.set_must_take_over(false);
+            }
+            Err(TakeoverError::Overtaken(reason)) => {
+                tracing::warn!(
+                    reason,
+                    "autopilot: the restored cluster must not become current; see the reason"
+                );
+                return Ok(false);
+            }
+            Err(TakeoverError::Failed(error)) => {
+                if let Some(suppressed) = self.raft.may_warn("takeover") {
+                    tracing::warn!(
+                        error,
+                        suppressed,
+                        "autopilot: cannot record the restored cluster as current, retrying; check the backup location"
+                    );
+                }
+                *attempt.wait.lock() =
+                    format!("cannot record the restored cluster as current: {error}");
+                E::sleep(self.raft.election_timeout()).await;
+            }
+        }
+        Ok(true)
+    }
+
+    /// Marks the data as that of an interrupted restore, which the next start discards.
+    pub(super) async fn give_attempt_up(&self) -> FatalError {
+        tracing::warn!(
+            "autopilot: this restore cannot be completed, and has served no client: starting again empty, no action needed"
+        );
+        let directory = self.directory.clone();
+        match self.transfers.run(move || directory.write(&RESTORING, &())).await.flatten() {
+            Ok(()) => FatalError::NotAdmitted,
+            Err(error) => FatalError::Log(Arc::new(error)),
+        }
+    }
+}
