@@ -1,13 +1,16 @@
 //! Calls about the continuous backups of a cluster. Only kvorum's servers have them, not etcd's.
 
+use kvorum_proto::admin::ancestry_client::AncestryClient;
 use kvorum_proto::admin::location_client::LocationClient;
 use kvorum_proto::admin::{
-    BackupStatusRequest, BackupStatusResponse, SaveBackupRequest, SaveBackupResponse,
+    BackupStatusRequest, BackupStatusResponse, CheckAncestryRequest, CheckAncestryResponse,
+    SaveBackupRequest, SaveBackupResponse,
 };
 
 use crate::client::Client;
 use crate::error::Error;
 use crate::retry::Class;
+use crate::snapshot_base::SnapshotBase;
 
 /// The backups that a cluster uploads to its `--backup-url`. Both calls need the role `root`, and fail with
 /// `FailedPrecondition` if the member has no backup location.
@@ -43,5 +46,17 @@ impl Client {
             SaveBackupRequest {},
         )
         .await
+    }
+}
+
+impl Client {
+    /// Asks whether a backup file is of this cluster, or of one from which this cluster was restored or forced. Any user may
+    /// ask. Servers before version 0.5.0 answer `Unimplemented`.
+    pub async fn check_ancestry(
+        &self,
+        backup: &SnapshotBase,
+    ) -> Result<CheckAncestryResponse, Error> {
+        let request = CheckAncestryRequest { header: backup.request().header };
+        self.unary(Class::Repeatable, AncestryClient::new, AncestryClient::check, request).await
     }
 }

@@ -2,32 +2,31 @@
 //!
 //! The earlier and the present keys are walked side by side. Each write is a transaction of its own, which holds only if its
 //! key is as it was seen. A key that has its earlier value needs no write, so an interrupted undo is simply repeated.
+//!
+//! The deletes go first, in a walk of their own, because the earlier keys may fit a quota only without the newer ones.
 
 mod listing;
+mod source;
 mod step;
+mod walk;
 
 use std::collections::BTreeMap;
-use std::io::{self, Write};
+use std::io::Write;
 
 use bytes::Bytes;
 use chrono::Local;
 use clap::{ArgMatches, Command};
-use futures_util::stream::{FuturesOrdered, StreamExt};
 use kvorum_client::api::etcdserverpb::RangeRequest;
-use kvorum_client::{Client, Error, EtcdError, prefix_request, times};
+use kvorum_client::{Client, Error, prefix_request, times};
 
 use self::listing::{Listing, When};
 use self::step::{Options, Outcome, Step};
+use self::walk::{Walk, Walked};
 use super::{bytes, output};
 use crate::failure::{Failure, Result};
 use crate::flags::{self, Flags};
 use crate::go::json::Object;
-use crate::go::quote::quoted;
-use crate::output::Printer;
 use crate::session::Session;
-
-/// The number of writes in flight.
-const WRITES_MAX: usize = 32;
 
 /// The advice if the revision at which the present keys are listed is compacted.
 const REPEAT: &str = "later keys are not all done, so repeat the command";
@@ -36,22 +35,13 @@ const REPEAT: &str = "later keys are not all done, so repeat the command";
 const REPEAT_PREVIEW: &str = "--unchanged-since needs the history of its revision; repeat the preview without it for a \
                               newer revision, or repeat the command without it";
 
-/// The result of a walk over both listings.
-#[derive(Default)]
-struct Walked {
-    /// The number of keys with each outcome.
-    counts: BTreeMap<Outcome, u64>,
-    /// The first error of standard output. It does not stop the writes.
-    output_error: Option<io::Error>,
-}
-
 pub fn command() -> Command {
     flags::command("undo", "Puts the keys with a prefix back to a time or a revision")
         .long_about(
             "Shows what would change if the keys with a prefix got their earlier values. With --yes it writes them as new \
              revisions, so watchers see them.\n\n\
              It is not atomic, and can be repeated after an interruption. With --yes it ends with 1 if it has skipped a \
-             key, because that changed meanwhile or its lease is gone.",
+             key, because that changed meanwhile, its lease is gone, or the cluster has refused it.",
         )
         .override_usage("kvorumctl undo [OPTIONS] <prefix> --to <TIME|REVISION>")
         .arg(flags::text("to", "a revision, or a time such as 10:05 or \"10m ago\""))
@@ -69,13 +59,17 @@ pub async fn run(matches: &ArgMatches) -> Result {
     let prefix = matches.only_argument("undo command needs one argument as prefix")?;
     let when = when(matches.text("to"))?;
     let Session { client, printer, .. } = Session::open(matches).await?;
-    let earlier = match matches.text("from") {
-        "" => Listing::of_history(&client, bytes(prefix.clone()), when).await?,
+    let from = matches.text("from");
+    let list_earlier = async |when| match from {
+        "" => Listing::of_history(&client, bytes(prefix.clone()), when).await,
         source => {
-            let cluster = own_cluster(&client, source).await?;
-            Listing::of_backup(source, &cluster, &prefix, when, matches)?
+            let cluster = source::own_cluster(&client, source).await?;
+            Listing::of_backup(source, &cluster, &prefix, when, matches)
         }
     };
+    let mut earlier = list_earlier(when).await?;
+    let warning = source::warning_about(&client, from).await?;
+    warning.iter().for_each(|warning| errln!("{warning}"));
     if let When::Time(time) = when {
         errln!("At {}: revision {}", times::format(&time), earlier.revision);
     }
@@ -85,16 +79,26 @@ pub async fn run(matches: &ArgMatches) -> Result {
         drops_leases: matches.is_on("without-lease"),
         unchanged_since: matches.integer("unchanged-since"),
     };
-    let prefix = bytes(prefix);
     if let Some(revision) = options.unchanged_since {
-        check_readable(&client, prefix.clone(), revision).await?;
+        check_readable(&client, bytes(prefix.clone()), revision).await?;
     }
     // A compaction of the present revision takes the older one of `--unchanged-since` too.
     let advice = if options.unchanged_since.is_some() { REPEAT_PREVIEW } else { REPEAT };
-    let present = Listing::of_present(&client, prefix, advice).await?;
+    let list_present = || Listing::of_present(&client, bytes(prefix.clone()), advice);
+    let mut present = list_present().await?;
     let to = earlier.revision;
     let at = present.revision;
-    let Walked { counts, output_error } = walk(&client, printer, options, earlier, present).await?;
+    // A location may take a time from an earlier cluster, whose revisions mean other states.
+    let fixed = if from.is_empty() { When::Revision(to) } else { when };
+    let mut walk = Walk::new(&client, printer, options);
+    let deletes_first = options.writes && options.deletes_newer;
+    if deletes_first {
+        walk.run(earlier, present, Step::is_newer).await?;
+        earlier = list_earlier(fixed).await?;
+        present = list_present().await?;
+    }
+    walk.run(earlier, present, |step| !(deletes_first && step.is_newer())).await?;
+    let Walked { counts, first_refusal, output_error } = walk.finish().await?;
     if let Some(error) = output_error {
         return Err(error.into());
     }
@@ -104,29 +108,21 @@ pub async fn run(matches: &ArgMatches) -> Result {
         writeln!(output(), "Revision {to} against revision {at}: {}.", summary(&counts, options))?;
     }
     if options.writes {
-        return check_skipped(&counts);
+        return check_skipped(&counts, first_refusal);
     }
     if !printer.is_json() && counts.keys().any(|outcome| outcome.is_write()) {
-        let to = match when {
-            // A location may take a time from an earlier cluster, whose revisions mean other states.
-            When::Time(time) if !matches.text("from").is_empty() => times::format(&time),
-            _ => to.to_string(),
+        let to = match fixed {
+            When::Time(time) => times::format(&time),
+            When::Revision(revision) => revision.to_string(),
         };
         let advice = format!(
             "Nothing was written. To write, repeat this with --to {to} --unchanged-since {at} --yes."
         );
         writeln!(output(), "{advice} That is not atomic: each key gets a revision of its own.")?;
+        // A long preview has scrolled the first one away.
+        warning.iter().for_each(|warning| errln!("{warning}"));
     }
     Ok(())
-}
-
-/// The name of the cluster in a location. After `--force-new-cluster` its id has several folders, and only root is told which
-/// is the present one.
-async fn own_cluster(client: &Client, location: &str) -> Result<String> {
-    let id = client.status().await?.header.unwrap_or_default().cluster_id;
-    let backups = client.backup_status().await.unwrap_or_default();
-    let is_own = backups.url.trim_end_matches('/') == location.trim_end_matches('/');
-    Ok(if is_own && !backups.folder.is_empty() { backups.folder } else { format!("{id:x}") })
 }
 
 /// Fails if the keys cannot be read at the revision of `--unchanged-since`. A step would notice that only after others
@@ -158,7 +154,12 @@ fn summary_json(to: i64, at: i64, counts: &BTreeMap<Outcome, u64>, options: Opti
 }
 
 /// Fails if a key was skipped.
-fn check_skipped(counts: &BTreeMap<Outcome, u64>) -> Result {
+fn check_skipped(counts: &BTreeMap<Outcome, u64>, first_refusal: Option<Error>) -> Result {
+    if let Some(error) = first_refusal {
+        return Err(Failure::error(format!(
+            "some keys were refused, the first with: {error}; remove the cause, and then repeat the command"
+        )));
+    }
     let has_changed = counts.contains_key(&Outcome::Changed);
     let has_lost_lease = counts.contains_key(&Outcome::LeaseGone);
     let reason = match (has_changed, has_lost_lease) {
@@ -178,54 +179,4 @@ fn when(text: &str) -> Result<When> {
         }
         _ => times::parse(text, &Local::now()).map(When::Time).map_err(Failure::usage),
     }
-}
-
-/// Carries out and prints the step for each key that differs.
-async fn walk(
-    client: &Client,
-    printer: Printer,
-    options: Options,
-    mut earlier: Listing,
-    mut present: Listing,
-) -> Result<Walked> {
-    let mut walked = Walked::default();
-    let mut steps = FuturesOrdered::new();
-    let mut is_listed = false;
-    loop {
-        while !is_listed && steps.len() < WRITES_MAX {
-            match listing::next_pair(&mut earlier, &mut present).await? {
-                Some((was, is)) => {
-                    steps.extend(Step::between(was, is).map(|step| step.run(client, options)))
-                }
-                None => is_listed = true,
-            }
-        }
-        // All of them end before the next page is read, so none waits unpolled for its deadline.
-        while let Some(done) = steps.next().await {
-            let (key, outcome) = done;
-            let outcome = outcome.map_err(|error| step_failed(&key, &error))?;
-            if outcome != Outcome::Same {
-                let line = if printer.is_json() {
-                    Object::new().bytes("key", &key).text("outcome", outcome.name()).finish()
-                } else {
-                    format!("{}: {}", quoted(&key), outcome.text(options.writes))
-                };
-                let printed = writeln!(output(), "{line}");
-                walked.output_error = walked.output_error.or(printed.err());
-                *walked.counts.entry(outcome).or_default() += 1;
-            }
-        }
-        if is_listed {
-            return Ok(walked);
-        }
-    }
-}
-
-fn step_failed(key: &[u8], error: &Error) -> Failure {
-    let advice = match error.etcd() {
-        // A step reads no other old revision than that of `--unchanged-since`.
-        Some(EtcdError::Compacted) => REPEAT_PREVIEW,
-        _ => REPEAT,
-    };
-    Failure::error(format!("{}: {error}; {advice}", quoted(key)))
 }

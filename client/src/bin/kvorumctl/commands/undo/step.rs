@@ -1,9 +1,10 @@
 //! The undo of one key.
 
 use bytes::Bytes;
-use kvorum_client::api::etcdserverpb::RequestOp;
+use kvorum_client::api::etcdserverpb::request_op::Request;
+use kvorum_client::api::etcdserverpb::{PutRequest, RequestOp};
 use kvorum_client::api::mvccpb::KeyValue;
-use kvorum_client::{Client, Error, txn};
+use kvorum_client::{Client, Error, EtcdError, txn};
 
 #[derive(Clone, Copy)]
 pub struct Options {
@@ -23,6 +24,7 @@ pub enum Outcome {
     Newer,
     LeaseGone,
     Changed,
+    Refused,
     Same,
 }
 
@@ -41,6 +43,7 @@ impl Outcome {
             Outcome::Newer => "newer",
             Outcome::LeaseGone => "lease_gone",
             Outcome::Changed => "changed",
+            Outcome::Refused => "refused",
             Outcome::Same => "same",
         }
     }
@@ -58,6 +61,7 @@ impl Outcome {
             (Outcome::Newer, _) => "kept (created since; see --delete-newer)",
             (Outcome::LeaseGone, _) => "skipped (its lease is gone; see --without-lease)",
             (Outcome::Changed, _) => "skipped (changed meanwhile)",
+            (Outcome::Refused, _) => "refused",
             (Outcome::Same, _) => "unchanged",
         }
     }
@@ -65,7 +69,7 @@ impl Outcome {
 
 /// A key that differs from its earlier state.
 pub struct Step {
-    key: Bytes,
+    pub key: Bytes,
     was: Option<KeyValue>,
     is: Option<KeyValue>,
 }
@@ -77,23 +81,68 @@ impl Step {
         (content(&was) != content(&is)).then_some(Step { key, was, is })
     }
 
-    pub async fn run(self, client: &Client, options: Options) -> (Bytes, Result<Outcome, Error>) {
-        (self.key.clone(), self.carry_out(client, options).await)
+    /// True if the key was created since.
+    pub fn is_newer(&self) -> bool {
+        self.was.is_none()
     }
 
-    async fn carry_out(&self, client: &Client, options: Options) -> Result<Outcome, Error> {
+    /// The memory that its key and values take.
+    pub fn bytes(&self) -> usize {
+        self.key.len() + self.was.iter().chain(&self.is).map(|it| it.value.len()).sum::<usize>()
+    }
+
+    pub async fn run(&self, client: &Client, options: Options) -> Result<Outcome, Error> {
         let (mut outcome, write) = self.choose(client, options).await?;
         if outcome.is_write() && self.has_changed(client, options.unchanged_since).await? {
             outcome = Outcome::Changed;
         }
-        if options.writes && outcome.is_write() {
-            let seen = txn::key(self.key.clone())
-                .is_at_revision(self.is.as_ref().map_or(0, |is| is.mod_revision));
-            if !txn::when(seen).then(write).commit(client).await?.succeeded {
-                outcome = Outcome::Changed;
-            }
+        if options.writes && outcome.is_write() && !self.write(client, write).await? {
+            outcome = Outcome::Changed;
         }
         Ok(outcome)
+    }
+
+    fn seen_revision(&self) -> i64 {
+        self.is.as_ref().map_or(0, |is| is.mod_revision)
+    }
+
+    /// False if the key is no longer as it was seen.
+    async fn write(&self, client: &Client, write: RequestOp) -> Result<bool, Error> {
+        let seen = txn::key(self.key.clone()).is_at_revision(self.seen_revision());
+        match (txn::when(seen).then(write.clone()).commit(client).await, write.request) {
+            (Err(error), Some(Request::RequestPut(put)))
+                if error.etcd() == Some(EtcdError::RequestTooLarge) =>
+            {
+                self.put_unguarded(client, put).await
+            }
+            (committed, _) => Ok(committed?.succeeded),
+        }
+    }
+
+    /// A value that has fitted into a put may not fit into a transaction. Then the key is compared before the put, and a write
+    /// that comes in between is put back.
+    async fn put_unguarded(&self, client: &Client, put: PutRequest) -> Result<bool, Error> {
+        let revision_of = |found: Option<&KeyValue>| found.map_or(0, |it| it.mod_revision);
+        let present = client.range(txn::get(self.key.clone()).keys_only().into()).await?;
+        if revision_of(present.kvs.first()) != self.seen_revision() {
+            return Ok(false);
+        }
+        // Even `prev_kv` could make the request too large, so the replaced value is read from the history.
+        let written = client.put_with(put).await?.header.unwrap_or_default().revision;
+        let before =
+            client.range(txn::get(self.key.clone()).at_revision(written - 1).into()).await?;
+        let key = self.key.clone();
+        match before.kvs.into_iter().next() {
+            replaced if revision_of(replaced.as_ref()) == self.seen_revision() => return Ok(true),
+            Some(KeyValue { value, lease, .. }) => {
+                client.put_with(PutRequest { key, value, lease, ..PutRequest::default() }).await?;
+            }
+            None => {
+                let unchanged = txn::key(key.clone()).is_at_revision(written);
+                txn::when(unchanged).then(txn::delete(key)).commit(client).await?;
+            }
+        }
+        Ok(false)
     }
 
     async fn choose(
