@@ -182,6 +182,14 @@ impl Profile {
         }
     }
 
+    /// Gives small disks to one cluster in six: a few segments of the log, of which one is the reserve.
+    pub fn draw_small_disks(&mut self, mut random: impl FnMut(u64) -> u64) {
+        if random(6) == 0 {
+            self.wal.left_bytes = self.wal.segment_bytes;
+            self.switches.disk_bytes = Some((6 + random(4)) * self.wal.segment_bytes);
+        }
+    }
+
     /// The longest round trip between two members while no fault delays it.
     pub fn round_trip(&self) -> Duration {
         Duration::from_nanos(2 * self.delay_nanos.1)

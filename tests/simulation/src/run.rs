@@ -147,6 +147,8 @@ impl Plan {
                     profile.draw_slow_links(random);
                 }
                 profile.switches.draw_zones(random);
+                profile.switches.draw_backups(random);
+                profile.draw_small_disks(random);
                 return (profile, faults, mix);
             };
             trial.arrange(&mut profile, &mut mix, random);
@@ -218,6 +220,8 @@ impl Plan {
             profile.draw_slow_links(&mut random);
         }
         profile.switches.draw_zones(&mut random);
+        profile.switches.draw_backups(&mut random);
+        profile.draw_small_disks(&mut random);
         let cut = Cut { faults: (0..faults.len()).collect(), time: profile.time, mix };
         Plan { seed, profile, faults, mix, trial: None, cut }
     }
@@ -317,6 +321,7 @@ impl Plan {
         world.spawn(administrator.boxed());
         world.start_compactions(recorder);
         world.start_hash_checks();
+        world.start_backup_faults();
         if self.cut.mix.leases > 0 {
             world.start_keep_alives();
         }
@@ -352,6 +357,7 @@ impl Plan {
                     world.note_wrong(format_args!("members differ: {held:?}"));
                 }
                 world.examine_healed().await;
+                world.finish_backups().await;
             }
             Either::Left((Err(stuck), _)) => {
                 world.note_wrong(format_args!("after the last fault: {stuck:?}"));

@@ -25,7 +25,7 @@ pub struct Switches {
     pub migrates: bool,
     /// The members are the pods of a StatefulSet whose replicas change. Only `--scaling` sets it.
     pub scales: bool,
-    /// The autopilot restores a new cluster from a backup without keys. Only scripts set it.
+    /// The autopilot restores a new cluster from the bucket. Only disasters and scripts set it.
     pub restores: bool,
     /// The pods may read only the scale of their StatefulSet, and so not that its ordinals begin at 1.
     pub hides_first_ordinal: bool,
@@ -41,6 +41,21 @@ pub struct Switches {
     pub compaction: Option<CompactionSwitch>,
     /// The members compare their hashes.
     pub compares_hashes: bool,
+    /// The leader uploads continuous backups.
+    pub backups: Option<BackupSwitch>,
+    /// The size of each disk, if it is small enough for the clients to fill it.
+    pub disk_bytes: Option<u64>,
+}
+
+/// The settings and the faults of continuous backups.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct BackupSwitch {
+    /// The time between two uploads.
+    pub interval: Duration,
+    /// A clone of the cluster uploads to the same bucket for a while.
+    pub has_clone: bool,
+    /// The number of times that all machines are lost at the end, and replaced by an automatic restore.
+    pub disaster_count: u64,
 }
 
 /// The kind of a witness's location.
@@ -115,6 +130,15 @@ impl Switches {
     /// Gives zones to two in three clusters with autopilot.
     pub fn draw_zones(&mut self, mut random: impl FnMut(u64) -> u64) {
         self.zones = (self.autopilot.is_some() && random(3) > 0).then(|| random(u64::MAX));
+    }
+
+    /// Gives backups to one cluster in three.
+    pub fn draw_backups(&mut self, mut random: impl FnMut(u64) -> u64) {
+        self.backups = (random(3) == 0).then(|| BackupSwitch {
+            interval: Duration::from_millis(250 << random(3)),
+            has_clone: random(2) == 0,
+            disaster_count: random(3),
+        });
     }
 
     /// The zone of a machine, if the world has zones.

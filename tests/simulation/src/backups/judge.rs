@@ -10,7 +10,7 @@ use kvorum_machine::InitialState;
 
 use super::bucket::Bucket;
 use super::episodes::DELAY_SECONDS_MAX;
-use super::log::Log;
+use super::log::keys_of;
 use super::model::{Model, SKEW_SECONDS_MAX};
 use super::time::{DAY, HOUR};
 use super::world::{Verdict, World, require};
@@ -103,7 +103,7 @@ impl World {
     /// A state is one that production has had, with a lease for each key that names one.
     pub(super) fn judge_keys(&mut self, state: &Fetched) -> Verdict {
         self.count("checked state");
-        let keys = Log::open(Some(state)).keys();
+        let keys = keys_of(state);
         let expected = self.with_model(|it| it.states.get(&state.revision()).cloned());
         let is_exact = expected.is_some_and(|(expected, _)| expected == keys);
         require(is_exact, "ExactKeys", || format!("{} at {:?}", state.timeline(), state.point()))?;

@@ -10,7 +10,7 @@ use kvorum_machine::{
     BATCH_FORMAT_VERSION, Bootstrap, COMMAND_FORMAT_VERSION, Checkpoints, InitialState, LogExtent,
     Machine, MemberSeed, Opened, Payload, Pin,
 };
-use kvorum_mvcc::{Config, Maintainer, RangeOptions, Read, StoreReader};
+use kvorum_mvcc::{Config, Maintainer, RangeOptions, Read, StoreReader, View};
 use kvorum_proto::entry::{Batch, Command, CommandKind, Entry, MemberAttributes};
 use kvorum_types::{ClusterId, KeyRange, MemberId, Position};
 use prost::Message;
@@ -48,7 +48,7 @@ impl Log {
     }
 
     /// Opens an empty state, or a restored one.
-    pub(super) fn open(restored: Option<&dyn InitialState>) -> Log {
+    fn open(restored: Option<&dyn InitialState>) -> Log {
         let disk = Arc::new(FaultyDisk::new());
         if let Some(state) = restored {
             let bootstrap = Bootstrap {
@@ -128,11 +128,7 @@ impl Log {
 
     pub(super) fn keys(&self) -> Keys {
         let view = self.store().view();
-        let options = RangeOptions { limit: usize::MAX, keys_only: false, count: false };
-        let found =
-            view.range(&KeyRange::all(), view.revision(), &options).expect("the store works");
-        let copy = Bytes::copy_from_slice;
-        found.records.iter().map(|it| (copy(it.key()), (copy(it.value()), it.lease()))).collect()
+        keys_at(&view, view.revision()).expect("the store works")
     }
 
     fn append(&mut self, payload: Payload) {
@@ -140,6 +136,19 @@ impl Log {
         self.machine.apply(self.position, payload, None).expect("the entry applies");
         self.machine.publish();
     }
+}
+
+/// The keys of a store at a revision. None if that cannot be read.
+pub(crate) fn keys_at(view: &View, revision: i64) -> Option<Keys> {
+    let options = RangeOptions { limit: usize::MAX, keys_only: false, count: false };
+    let found = view.range(&KeyRange::all(), revision, &options).ok()?;
+    let copy = Bytes::copy_from_slice;
+    Some(found.records.iter().map(|it| (copy(it.key()), (copy(it.value()), it.lease()))).collect())
+}
+
+/// The keys of a member that is restored from a state.
+pub(crate) fn keys_of(state: &dyn InitialState) -> Keys {
+    Log::open(Some(state)).keys()
 }
 
 fn members() -> Vec<MemberSeed> {

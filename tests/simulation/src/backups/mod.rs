@@ -23,4 +23,6 @@ mod outcome;
 mod time;
 mod world;
 
+pub(crate) use self::log::{keys_at, keys_of};
+pub(crate) use self::model::Keys;
 pub use self::outcome::{Outcome, run};

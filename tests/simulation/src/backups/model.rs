@@ -14,7 +14,7 @@ use super::time::DAY;
 pub(super) const SKEW_SECONDS_MAX: u64 = 20;
 
 /// The value and the lease of each key.
-pub(super) type Keys = BTreeMap<Bytes, (Bytes, i64)>;
+pub(crate) type Keys = BTreeMap<Bytes, (Bytes, i64)>;
 
 pub(super) struct Model {
     pub(super) timeline: TimelineId,

@@ -12,8 +12,9 @@
 //! power: its tasks are dropped at once, wherever they are. A group's clock may run fast or slow.
 //!
 //! - The runtime never reads the machine's clock or random source, and nothing depends on memory addresses.
-//! - A thread runs one simulation at a time; several threads run several.
+//! - A thread runs one simulation at a time; several threads run several. [`blocking`] code borrows the simulation for its turns.
 
+mod blocking;
 mod groups;
 pub mod scheduler;
 mod time;
@@ -34,6 +35,7 @@ use openraft_rt_tokio::{TokioMpsc, TokioMutex, TokioOneshot, TokioWatch};
 use rand::rand_core::TryRng;
 use tokio::sync::oneshot;
 
+pub use self::blocking::{Blocking, blocking, wait};
 pub use self::groups::GroupId;
 pub use self::scheduler::{Hash, Scheduler, Stuck};
 pub use self::time::{Elapsed, SimInstant, Sleep, Timeout};

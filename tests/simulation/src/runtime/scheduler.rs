@@ -146,6 +146,19 @@ thread_local! {
     static WORLD: RefCell<Option<World>> = const { RefCell::new(None) };
 }
 
+/// The simulation on its way to another thread. Only the thread that has it may run.
+pub(super) struct Baton(Option<World>);
+
+impl Baton {
+    pub(super) fn take() -> Baton {
+        Baton(WORLD.take())
+    }
+
+    pub(super) fn put(self) {
+        WORLD.set(self.0);
+    }
+}
+
 fn with<T>(act: impl FnOnce(&mut World) -> T) -> T {
     try_with(act).expect("a simulation runs in this thread")
 }

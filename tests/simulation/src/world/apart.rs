@@ -116,7 +116,7 @@ impl World {
     }
 
     /// Copies of all machines. None if a fault has touched one.
-    fn copy_all(&self) -> Option<BTreeMap<MachineId, Node>> {
+    pub(super) fn copy_all(&self) -> Option<BTreeMap<MachineId, Node>> {
         let state = self.state();
         let copy = |node: &Node| {
             let copy =
@@ -127,7 +127,7 @@ impl World {
     }
 
     /// A world of these machines, which reports to this one. None while there is another.
-    fn second_world(&self, nodes: BTreeMap<MachineId, Node>) -> Option<World> {
+    pub(super) fn second_world(&self, nodes: BTreeMap<MachineId, Node>) -> Option<World> {
         let mut apart = World::new(self.profile().clone());
         Arc::get_mut(&mut apart.shared)?.parent = Some(self.clone());
         let mut state = self.state();
@@ -142,11 +142,12 @@ impl World {
         theirs.logs.gone = state.logs.gone.clone();
         theirs.logs.applied = state.logs.applied;
         theirs.split_at = state.logs.applied;
+        theirs.backups.bucket = state.backups.bucket.clone();
         drop(theirs);
         Some(apart)
     }
 
-    fn close(&self, apart: &World) {
+    pub(super) fn close(&self, apart: &World) {
         apart.machines().into_iter().for_each(|id| apart.kill(id));
         apart.take_apart();
         let events = mem::take(&mut apart.state().custody_events);
@@ -156,7 +157,7 @@ impl World {
     }
 
     /// Sets a key through a random member. Returns the revision, if that is acknowledged within an election timeout.
-    async fn write_anywhere(&self) -> Option<i64> {
+    pub(super) async fn write_anywhere(&self) -> Option<i64> {
         let machines = self.machines();
         let via = machines.get(self.random(machines.len().max(1) as u64) as usize)?;
         let time_max = self.profile().election_timeout;

@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use kvorum_consensus::{
-    Autopilot, BackupWait, Bootstrap, Decision, Directory, Fact, Host, Identity, Lobby, NotStarted,
-    StartError, StartSettings, Workers, bootstrap_member,
+    Autopilot, BackupWait, Decision, Directory, Fact, Host, Identity, Lobby, NotStarted,
+    StartError, StartSettings, Workers,
 };
-use kvorum_machine::EmptyState;
 use kvorum_proto::peer::{DiscoverReply, DiscoveredMember, JoinReply, Newcomer};
 use openraft_rt::AsyncRuntime;
 use tokio::sync::oneshot;
 
+use super::backups::Restorer;
 use super::disk_layout::DATA_DIR;
 use super::flags::peer_urls;
 use super::node::Node;
@@ -42,6 +42,7 @@ struct Machine<'a> {
     autopilot: Option<&'a Autopilot>,
     /// True if [`FOREIGN_FILE`] was created before the start.
     has_foreign_file: bool,
+    restorer: Arc<Restorer>,
 }
 
 impl World {
@@ -76,7 +77,8 @@ impl World {
         if autopilot.is_some() {
             self.change_node(id, |node| node.held = node.newest_entry());
         }
-        let machine = Machine { world: self, me: id, autopilot, has_foreign_file };
+        let restorer = Restorer::new(self, id);
+        let machine = Machine { world: self, me: id, autopilot, has_foreign_file, restorer };
         loop {
             let settings = StartSettings {
                 configured: self.configured(id),
@@ -99,7 +101,7 @@ impl Host for Machine<'_> {
     type Error = NotListed;
 
     async fn open(&self, identity: Identity, is_forced: bool) -> Result<Self::Opened, StartError> {
-        let Machine { world, me: id, autopilot, has_foreign_file } = *self;
+        let Machine { world, me: id, autopilot, has_foreign_file, .. } = *self;
         let foreign = world.wal_dir(id).join(FOREIGN_FILE);
         if has_foreign_file && world.node_is(id, |node| node.disk.contents(&foreign).is_err()) {
             world.note_wrong(format_args!("a member has taken a foreign file away: {id}"));
@@ -118,7 +120,15 @@ impl Host for Machine<'_> {
         let mut setup =
             world.state().nodes.get(&id).map(setup).expect("a run ends with its machine");
         setup.settings.force_new_cluster = is_forced;
+        let disks = world.state().nodes.get(&id).and_then(|node| world.disks_of(node));
+        setup.disk = disks.as_ref().map_or(setup.disk, |disks| disks.disk());
         let opened = start_member(setup).await;
+        if let Ok((member, _)) = &opened {
+            self.restorer.take_takeover().into_iter().for_each(|it| member.set_takeover(it));
+            if let Some(disks) = disks {
+                drop(SimRuntime::spawn(world.clone().watch_disks(id, member.clone(), disks)));
+            }
+        }
         // The autopilot continues after some errors, so nothing else would judge them.
         if let (Err(error), Some(_)) = (&opened, autopilot) {
             world.note_refusal(id, error.to_string(), world.explains_start(id, error));
@@ -162,19 +172,11 @@ impl Host for Machine<'_> {
     }
 
     async fn watch_backups(&self, _needs_backup: bool) -> Result<(), BackupWait> {
-        Ok(())
+        self.restorer.clone().watch().await
     }
 
     async fn restore(&self, identity: &Identity) -> Result<(), String> {
-        let Directory { disk, member_dir, wal_dir } =
-            self.world.directory(self.me).expect("a run ends with its machine");
-        let Identity { cluster, member, initial_members: members, .. } = identity.clone();
-        let bootstrap =
-            Bootstrap { cluster, member, members, bump_revision: 0, mark_compacted: false };
-        let options = self.world.profile().wal.clone();
-        let restored =
-            bootstrap_member(disk, &member_dir, &wal_dir, options, &EmptyState, bootstrap);
-        restored.map_err(|error| error.to_string())
+        self.restorer.clone().restore(identity.clone()).await
     }
 
     fn count(&self, decision: Decision) {

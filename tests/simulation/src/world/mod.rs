@@ -15,6 +15,7 @@
 mod answered;
 mod apart;
 mod autopilot;
+mod backups;
 mod bandwidth;
 mod compaction;
 mod copies;
@@ -44,6 +45,7 @@ mod restore;
 mod rot;
 mod scripted;
 mod sightings;
+mod small_disks;
 mod state_damage;
 mod statefulset;
 mod wipe;
@@ -74,6 +76,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{oneshot, watch};
 
 use self::answered::AnsweredVoters;
+use self::backups::Backups;
 use self::copies::Guard;
 use self::network::Links;
 use self::node::Node;
@@ -169,6 +172,7 @@ struct State {
     /// In such a world: the last entry that was acknowledged before it was copied.
     split_at: Option<Position>,
     statefulset: StatefulSet,
+    backups: Backups,
 }
 
 impl State {
@@ -239,6 +243,7 @@ impl World {
             second_world: None,
             split_at: None,
             statefulset: StatefulSet::default(),
+            backups: Backups::default(),
         };
         let shared = Shared {
             location: Location::new(profile.switches.witness.unwrap_or_default()),
@@ -298,6 +303,10 @@ impl World {
     /// Counts a fault, or a sign of what members have done, that is too common to be recorded.
     fn count_fault(&self, kind: &'static str) {
         *self.state().faults.entry(kind).or_default() += 1;
+        // The signs of other kinds describe the judged cluster alone.
+        if let Some(parent) = self.shared.parent.as_ref().filter(|_| kind.starts_with("backups")) {
+            parent.count_fault(kind);
+        }
     }
 
     /// Takes the records of the world.
@@ -322,12 +331,14 @@ impl World {
         let nodes = mem::take(&mut self.state().nodes);
         drop(nodes);
         let second_world = self.state().second_world.take();
-        second_world.iter().for_each(World::take_apart);
+        let successor = self.state().backups.successor.take();
+        second_world.iter().chain(&successor).for_each(World::take_apart);
     }
 
     /// Tells clients to stop.
     pub fn end(&self) {
         self.shared.is_over.store(true, Ordering::Relaxed);
+        self.grow_disks();
         self.note("no more faults; clients end");
     }
 

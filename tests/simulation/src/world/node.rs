@@ -7,8 +7,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use kvorum_backup::FreeSpace;
 use kvorum_consensus::Lobby;
-use kvorum_disk::{Disk, FaultyDisk, Op};
+use kvorum_disk::{FaultyDisk, Op};
 use kvorum_judges::history::ClockJump;
 use kvorum_types::{MemberId, Position};
 use tokio::sync::watch;
@@ -23,7 +24,7 @@ use crate::runtime::{GroupId, scheduler};
 use crate::workload::connection::{ClientWorld, MemberConnection};
 
 /// The capacity of a healthy disk. A smaller one means that a fault filled the disk.
-const ROOM: u64 = 1 << 40;
+pub(super) const ROOM: u64 = 1 << 40;
 
 /// A machine.
 pub(super) struct Node {
@@ -82,6 +83,10 @@ pub(super) struct Node {
     /// The group of the current or last run.
     pub group: GroupId,
     pub disk: FaultyDisk,
+    /// The result of the member's last check of a small disk.
+    pub free_space: Option<FreeSpace>,
+    /// The world's time at which an outage of the backups' bucket ends for this machine.
+    pub reaches_bucket_from: u64,
     /// True if the member runs or is about to.
     pub is_up: bool,
     pub member: Option<SimMember>,
@@ -140,6 +145,8 @@ impl Node {
             is_halted: false,
             group: scheduler::new_group(),
             disk: FaultyDisk::new(),
+            free_space: None,
+            reaches_bucket_from: 0,
             is_up: false,
             member: None,
             connection: None,
@@ -222,6 +229,7 @@ impl World {
         node.group = scheduler::new_group();
         scheduler::set_clock(node.group, shown, node.rate);
         node.closed = watch::Sender::new(false);
+        self.shrink_disk(node);
         node.disk.set_hook(note_op);
         node.rot = node.rot.take().filter(|rot| rot.is_on(&node.disk));
         if node.is_damaged {
@@ -247,7 +255,8 @@ impl World {
         // Dropping the tasks of the run must not touch the data on the disk.
         node.disk = node.disk.fork();
         // The fork has no planned faults, but a full disk stays full.
-        node.may_fail = node.disk.total_bytes(Path::new("/data")).is_ok_and(|bytes| bytes < ROOM);
+        let disk_bytes = node.disk_bytes();
+        node.may_fail = disk_bytes < ROOM && Some(disk_bytes) != self.profile().switches.disk_bytes;
         node.is_up = false;
         node.lobby = None;
         let (group, member, connection) = (node.group, node.member.take(), node.connection.take());

@@ -148,7 +148,10 @@ impl World {
         }
         let name = self.name_of(id);
         let is_observer = profile.switches.is_observer(name, profile.member_count);
-        drop(SimRuntime::spawn(announce(member.clone(), name, is_observer)));
+        // Only backups tell two clusters apart by their history.
+        let history_mark = profile.switches.backups.map_or(0, |_| 1 + self.random(u64::MAX));
+        drop(SimRuntime::spawn(announce(member.clone(), name, is_observer, history_mark)));
+        self.start_uploads(id, member);
         let served: Arc<dyn Served> = match profile.switches.has_users {
             true => Arc::new(WithUsers(member.clone())),
             false => Arc::new(member.clone()),
@@ -282,7 +285,7 @@ impl World {
 
 /// Announces the member's name and client URLs to the cluster, as every member does once it runs. An observer declares
 /// itself before that, or the autopilot would promote it.
-async fn announce(member: SimMember, id: MachineId, is_observer: bool) {
+async fn announce(member: SimMember, id: MachineId, is_observer: bool, history_mark: u64) {
     if is_observer {
         declare_observer(&member).await;
     }
@@ -292,7 +295,7 @@ async fn announce(member: SimMember, id: MachineId, is_observer: bool) {
         member_id: member_id.0,
         name: id.to_string(),
         client_urls: client_urls.clone(),
-        history_mark: 0,
+        history_mark,
     };
     let request = attributes.encode_to_vec();
     let is_known = || {

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use kvorum_consensus::{
-    BackupError, BackupOptions, Bootstrap, Identity, InitialMember, bootstrap_member,
+    Backup, BackupError, BackupOptions, Bootstrap, Identity, InitialMember, bootstrap_member,
 };
 use kvorum_disk::FaultyDisk;
 use kvorum_machine::{BackupCheck, BackupFile};
@@ -44,7 +44,10 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const BACKUP: &str = "/backup";
 
 async fn read(member: &SimMember) -> Result<Vec<u8>, BackupError> {
-    let backup = member.backup(BackupOptions::default()).await?;
+    read_backup(member.backup(BackupOptions::default()).await?).await
+}
+
+pub(super) async fn read_backup(backup: Backup) -> Result<Vec<u8>, BackupError> {
     let mut bytes = Vec::new();
     loop {
         let piece = backup.read_at(bytes.len() as u64, PIECE_BYTES).await?;
