@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use kvorum_types::ClusterId;
 
-use crate::current::{Choice, Current, RestoreFlags};
+use crate::current::{Choice, Current, RestoreFlags, Timelines};
 use crate::error::Error;
 use crate::fetch::{Fetched, Progress, Selection, fetch};
 use crate::keys::Identities;
@@ -24,7 +24,6 @@ use crate::location::Location;
 use crate::name::{TimelineId, utc};
 use crate::plan::{Target, is_past};
 use crate::timeline::{End, Timeline};
-use crate::timelines::Timelines;
 
 /// More revisions than the old cluster can have made after its last backup. Kubernetes' caches depend on that.
 pub const BUMP_REVISION: u64 = 1_000_000_000;
@@ -52,7 +51,7 @@ pub struct AutomaticRestore {
     pub heartbeat_interval: Duration,
 }
 
-/// What an automatic restore would do. Two decisions are equal only if nothing was written between their listings.
+/// The plan of an automatic restore. Two decisions are equal only if nothing was written between their listings.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Decision {
     /// The timeline and the state to restore. None to start empty.
@@ -298,8 +297,8 @@ fn with_advice(error: Error) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::current::timelines::tests::cluster;
     use crate::note::Note;
-    use crate::timelines::tests::cluster;
 
     const SECOND: Duration = Duration::from_secs(1);
 

@@ -13,8 +13,8 @@
 //! | module | job |
 //! |---|---|
 //! | `location`, `stores` | the blocking interface of a store; folders, buckets and their credentials |
-//! | `name`, `note`, `timeline`, `timelines` | names; the objects of one timeline; all timelines of a location |
-//! | `current` | which timeline is current, and which one a restore takes |
+//! | `name`, `note`, `timeline` | names; the objects of one timeline |
+//! | `current` | all timelines of a location, which one is current, and which one a restore takes |
 //! | `part`, `keys`, `changes` | the bytes of an object: frames, encryption, changes |
 //! | `upload`, `retention`, `scrub`, `prune` | writing, merging, reading back and deleting |
 //! | `health`, `reach`, `sharing`, `hold` | the decisions of every member: is it backed up, could it upload, does it see the leader's objects, what does it keep |
@@ -44,13 +44,12 @@ mod sharing;
 #[cfg(feature = "stores")]
 mod stores;
 mod timeline;
-mod timelines;
 mod upload;
 
 pub use automatic::{
     AutomaticRestore, BUMP_REVISION, Decision, Restored, Takeover, Watch, Watched,
 };
-pub use current::{Choice, Chosen, Conflict, Current, Record, RestoreFlags};
+pub use current::{Choice, Chosen, Conflict, Current, Record, RestoreFlags, Timelines};
 pub use error::Error;
 pub use fetch::{Fetched, Progress, Selection, fetch, fetch_span};
 pub use health::Health;
@@ -66,7 +65,6 @@ pub use sharing::{Landmark, Sharing};
 #[cfg(feature = "stores")]
 pub use stores::{Access, Executor, open_witness};
 pub use timeline::{Span, Timeline};
-pub use timelines::Timelines;
 pub use upload::{
     Done, Event, Job, Saved, Source, UploadOptions, Uploader, heartbeat_interval,
     list_without_leader,

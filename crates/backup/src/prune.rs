@@ -1,6 +1,6 @@
 //! Removes the folders of earlier clusters, when a person asks for that.
 
-use crate::current::Choice;
+use crate::current::{Choice, Timelines};
 use crate::error::Error;
 use crate::location::Location;
 use crate::name::TimelineId;
@@ -9,7 +9,6 @@ use crate::part::verify;
 use crate::plan::Target;
 use crate::retention::DAY_SECONDS;
 use crate::timeline::Timeline;
-use crate::timelines::Timelines;
 
 /// A timeline that has ended in the record counts as running until the kept one has uploaded for this long without it.
 const ENDED_SILENT_SECONDS_MIN: u64 = 10 * 60;
@@ -82,9 +81,9 @@ fn remove(location: &Location, timeline: &Timeline) -> Result<(), Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::current::timelines::tests::{cluster, from, id, succession};
     use crate::name::Object;
     use crate::name::tests::full;
-    use crate::timelines::tests::{cluster, from, id, succession};
 
     fn clusters(timelines: &[&Timeline]) -> Vec<u64> {
         timelines.iter().map(|it| it.id.cluster.0).collect()

@@ -47,6 +47,7 @@ const PARSING_FILES: &[&str] = &[
     "client/src/snapshot.rs",
     "client/src/snapshot_base.rs",
     "crates/auth/src/encoded.rs",
+    "crates/backup/src/current/stored.rs",
     "crates/catalog/src/database.rs",
     "crates/catalog/src/rows.rs",
     "crates/consensus/src/member/lifecycle/files/formats.rs",

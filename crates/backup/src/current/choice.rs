@@ -11,12 +11,12 @@
 //! that the operator can have known when setting the flag.
 
 use super::record::Record;
+use super::timelines::Timelines;
 use crate::error::Error;
 use crate::name::{TimelineId, utc};
 use crate::note::{Note, flag_fingerprint};
 use crate::plan::Target;
 use crate::timeline::Timeline;
-use crate::timelines::Timelines;
 
 /// The timeline that a restore is asked for. A name is the id of a cluster, or that of a timeline.
 #[derive(Clone, Debug, Default)]
@@ -115,7 +115,9 @@ impl Timelines {
                 None => "name one with --backup-cluster".to_owned(),
                 Some(_) if ignorable.is_empty() => "choose a timeline".to_owned(),
                 Some(_) => format!(
-                    "set --restore-ignore {}",
+                    "{}set --restore-ignore {}",
+                    // The record does not override a flag that names an unrelated timeline.
+                    if flags.named.is_some() { "change or remove --backup-cluster, " } else { "" },
                     [&flags.ignored[..], &ignorable].concat().join(",")
                 ),
             };
@@ -220,10 +222,10 @@ pub(super) mod tests {
     use kvorum_types::ClusterId;
 
     use super::*;
+    use crate::current::timelines::tests::{cluster, from, id};
     use crate::current::{Current, Start};
     use crate::name::Object;
     use crate::name::tests::full;
-    use crate::timelines::tests::{cluster, from, id};
 
     /// The timeline that is restored, with its state unless that is the newest, or the reason to wait.
     fn chosen(location: &Timelines, choice: &Choice) -> String {
@@ -287,6 +289,7 @@ pub(super) mod tests {
             ("but it can name one", vec![current(), copy()], Some("3"), &[], "3-7"),
             ("nor over a forced cluster", vec![current(), forced()], Some("2-7"), &[], AMBIGUOUS),
             ("but it can name that", vec![current(), forced()], Some("2-9"), &[], "2-9"),
+            ("ignoring that leaves the current", vec![ended(), current(), forced()], None, &["2-9"], "2-7"),
             ("a new flag passes over a stranger", vec![current(), stranger()], Some("2"), &[], "2-7"),
             ("all are ignored", vec![current()], None, &["2"], "--restore-ignore leaves no"),
             ("the name is wrong", vec![current()], Some("5"), &[], "cluster 5 has no backups here"),

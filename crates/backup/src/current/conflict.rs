@@ -1,9 +1,9 @@
 //! The reason why a restore without flags would not bring a running cluster back.
 
+use super::timelines::Timelines;
 use crate::name::TimelineId;
 use crate::note::Note;
 use crate::timeline::Timeline;
-use crate::timelines::Timelines;
 
 /// A conflict between a cluster's own timeline and the others in its location.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -75,7 +75,7 @@ fn may_have_more(other: &Timeline, own: &Timeline) -> bool {
 mod tests {
     use super::*;
     use crate::current::Current;
-    use crate::timelines::tests::{cluster, from, id};
+    use crate::current::timelines::tests::{cluster, from, id};
 
     /// The conflict of cluster 2, while cluster 1 is current.
     fn beside_current(notes: &[Note]) -> Conflict {

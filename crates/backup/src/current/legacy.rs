@@ -6,10 +6,10 @@
 //! of that parent. A timeline that its parent has marked as a `copy` is no heir.
 
 use super::record::{Current, Record};
+use super::timelines::Timelines;
 use crate::name::TimelineId;
 use crate::note::{Note, Succession};
 use crate::timeline::Timeline;
-use crate::timelines::Timelines;
 
 /// The record in which the last heir of a succession is current. Timelines outside that succession are missing from the
 /// record, so they make the location ambiguous. None without timelines.
@@ -105,8 +105,8 @@ mod tests {
 
     use super::*;
     use crate::current::choice::tests::{automatic, by_hand};
+    use crate::current::timelines::tests::{cluster, from, id, of_version_0_3};
     use crate::timeline::tests::seen;
-    use crate::timelines::tests::{cluster, from, id, of_version_0_3};
 
     fn heir(cluster: u64, at: u64) -> Note {
         Note::Heir(Succession { heir: ClusterId(cluster), index: at, uptime: at, revision: 500 })

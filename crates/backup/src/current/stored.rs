@@ -63,6 +63,13 @@ impl Stored {
         self.record.as_ref().map(Option::as_ref).map_err(Clone::clone)
     }
 
+    /// Completes the record with the timeline that the current cluster has begun. The next renewal stores that.
+    pub(crate) fn name_current(&mut self, id: TimelineId) {
+        if let Ok(Some(record)) = &mut self.record {
+            record.current.history = Some(id.history);
+        }
+    }
+
     /// The number of the newest decision; 0 if there is none.
     pub(crate) fn sequence(&self) -> u64 {
         self.names.first().map_or(0, |name| name.sequence)
@@ -197,7 +204,8 @@ fn encode(Record { current, predecessors, ends }: &Record) -> Bytes {
             .collect(),
         ends: ends.iter().map(|(id, end)| EncodedTimeline::of(*id, *end)).collect(),
     };
-    let mut bytes = [&MAGIC[..], &FORMAT_VERSION.to_le_bytes(), &encoded.encode_to_vec()].concat();
+    let mut bytes =
+        [MAGIC.as_slice(), &FORMAT_VERSION.to_le_bytes(), &encoded.encode_to_vec()].concat();
     bytes.extend(Sha256::digest(&bytes));
     bytes.into()
 }
@@ -232,8 +240,8 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
+    use crate::current::timelines::tests::id;
     use crate::location::tests::Memory;
-    use crate::timelines::tests::id;
 
     fn record(cluster: u64) -> Record {
         let start = Some(Start { parent: id(1), target: Target::Index(20) });

@@ -1,25 +1,17 @@
 //! A state that was read from a location.
 
-use std::path::Path;
-use std::sync::Arc;
-
-use kvorum_auth::AuthState;
-use kvorum_machine::quota::Quotas;
-use kvorum_machine::{CheckpointError, InitialBlocks, InitialLease, InitialState, RestoredFrom};
-use kvorum_mvcc::TimeMark;
-use kvorum_types::{ClusterId, LeaseId};
+use kvorum_machine::InitialState;
+use kvorum_types::ClusterId;
 
 use super::meter::Meter;
 use super::replay::State;
-use super::second_pass::SecondPass;
 use super::survivors::Survivors;
-use crate::current::{Current, Start};
+use crate::current::{Current, Start, Timelines};
 use crate::error::Error;
 use crate::keys::Identities;
 use crate::location::Location;
 use crate::name::{Point, TimelineId};
 use crate::plan::Target;
-use crate::timelines::Timelines;
 
 /// A verified state. Its keys stay in the location, and are downloaded again at each call of [`InitialState::blocks`].
 pub struct Fetched {
@@ -72,49 +64,5 @@ impl Fetched {
             start: Some(Start { parent: self.timeline(), target }),
             first_revision: self.revision().saturating_add_unsigned(bump),
         }
-    }
-}
-
-impl InitialState for Fetched {
-    fn path(&self) -> &Path {
-        self.location.url().as_ref()
-    }
-
-    fn revision(&self) -> i64 {
-        self.state.at.revision
-    }
-
-    fn compact_revision(&self) -> i64 {
-        self.state.compact_revision
-    }
-
-    fn leases(&self) -> Vec<InitialLease> {
-        let ttls = self.state.ttls.iter();
-        ttls.map(|(id, ttl)| InitialLease { id: LeaseId(*id), ttl: *ttl, remaining: 0 }).collect()
-    }
-
-    fn auth(&self) -> Arc<AuthState> {
-        self.state.auth.clone()
-    }
-
-    fn quotas(&self) -> Quotas {
-        self.state.quotas.clone()
-    }
-
-    fn restored_from(&self) -> Option<RestoredFrom> {
-        Some(self.state.timeline.at(self.state.at.index))
-    }
-
-    fn earlier_ancestors(&self) -> Vec<RestoredFrom> {
-        self.state.ancestors.clone()
-    }
-
-    fn time_marks(&self) -> Vec<TimeMark> {
-        self.state.time_marks.clone()
-    }
-
-    fn blocks(&self) -> Result<InitialBlocks<'_>, CheckpointError> {
-        let failed = |error: Error| CheckpointError::Initial(error.into());
-        Ok(Box::new(SecondPass::of(self).map(move |block| block.map_err(failed))))
     }
 }

@@ -14,6 +14,7 @@
 mod body;
 mod download;
 mod fetched;
+mod initial_state;
 mod meter;
 mod replay;
 mod second_pass;
@@ -24,14 +25,13 @@ use kvorum_catalog::{TimeError, revision_at};
 use self::download::Download;
 use self::meter::Meter;
 use self::replay::{Goal, Replay};
-use crate::current::Choice;
+use crate::current::{Choice, Timelines};
 use crate::error::Error;
 use crate::keys::Identities;
 use crate::location::Location;
 use crate::name::Point;
 use crate::plan::{Plan, Target, is_past};
 use crate::timeline::{Span, Timeline};
-use crate::timelines::Timelines;
 
 pub use self::fetched::Fetched;
 pub use self::meter::Progress;

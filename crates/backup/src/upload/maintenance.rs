@@ -10,6 +10,7 @@ use super::branches::Branches;
 use super::notes;
 use super::read_back::Suspects;
 use super::source::{Event, UploadOptions};
+use crate::current::Timelines;
 use crate::error::Error;
 use crate::name::{Dated, Kind, Object};
 use crate::note::Note;
@@ -17,7 +18,6 @@ use crate::part::Parts;
 use crate::retention::DAY_SECONDS;
 use crate::scrub;
 use crate::timeline::Timeline;
-use crate::timelines::Timelines;
 
 /// The number of objects that are merged into one: five minutes by default.
 pub(super) const MERGED_COUNT: usize = 60;

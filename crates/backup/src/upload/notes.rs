@@ -3,11 +3,11 @@
 use kvorum_machine::RestoredFrom;
 
 use super::source::UploadOptions;
+use crate::current::Timelines;
 use crate::error::Error;
 use crate::name::{Dated, TimelineId};
 use crate::note::{Note, flag_fingerprint};
 use crate::timeline::Timeline;
-use crate::timelines::Timelines;
 
 /// Shows that a timeline has a writer at this uptime, even if it has no state to save yet.
 pub(super) fn write_writer(

@@ -15,11 +15,11 @@ use super::maintenance::{Maintenance, Progress};
 use super::notes;
 use super::source::{Event, Saved, UploadOptions};
 use crate::changes::{Baseline, Changes};
+use crate::current::Timelines;
 use crate::error::Error;
 use crate::name::{Dated, Kind, Object, Point, Stamp, TimelineId};
 use crate::note::Note;
 use crate::timeline::Timeline;
-use crate::timelines::Timelines;
 
 /// The generation of a member that does not lead. A chain takes its objects only where there are no others.
 const NO_GENERATION: u64 = 0;
