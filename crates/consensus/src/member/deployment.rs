@@ -39,8 +39,11 @@ impl<E: Environment> Member<E> {
 
     /// The state and what the restore waits for, while [`Member::is_restoring`].
     pub fn restore_wait(&self) -> Option<String> {
-        let wait = || format!("state restoring: {}", self.inner.raft.attempt.wait.lock());
-        self.is_restoring().then(wait)
+        self.is_restoring().then(|| {
+            let wait = self.inner.raft.attempt.wait.lock();
+            let reason = wait.as_deref().unwrap_or("the restored cluster does not serve yet");
+            format!("state restoring: {reason}")
+        })
     }
 
     /// Reports false if this member cannot reach its backup location, and true if it can although the backups are behind. A

@@ -1,4 +1,4 @@
-//! Whether this member belongs to an automatic restore that has not ended. `kvorum_policy::lifecycle::Attempt` has the rules.
+//! This member's part in an automatic restore that has not ended. `kvorum_policy::lifecycle::Attempt` has the rules.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -26,8 +26,8 @@ pub(crate) struct RestoreAttempt {
     /// True for the member that has restored the backup, until it has taken the location over. It promotes nobody meanwhile.
     must_take_over: AtomicBool,
     pub(crate) takeover: OnceLock<Takeover>,
-    /// What the attempt waits for, for the operator.
-    pub(crate) wait: Mutex<String>,
+    /// The reason why the attempt waits, for the operator. None until the life cycle has decided to wait.
+    pub(crate) wait: Mutex<Option<String>>,
 }
 
 impl RestoreAttempt {

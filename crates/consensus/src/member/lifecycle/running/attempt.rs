@@ -30,7 +30,7 @@ impl<E: Environment> Lifecycle<E> {
                 }
                 Action::TakeOver if !self.take_over().await? => return Ok(Exit::AttemptLost),
                 Action::Exit(exit) => return Ok(exit),
-                Action::Wait(wait) => *attempt.wait.lock() = wait.to_string(),
+                Action::Wait(wait) => *attempt.wait.lock() = Some(wait.to_string()),
                 _ => {}
             }
             E::sleep(self.raft.heartbeat_interval() / 4).await;
@@ -67,7 +67,7 @@ impl<E: Environment> Lifecycle<E> {
                     );
                 }
                 *attempt.wait.lock() =
-                    format!("cannot record the restored cluster as current: {error}");
+                    Some(format!("cannot record the restored cluster as current: {error}"));
                 E::sleep(self.raft.election_timeout()).await;
             }
         }
