@@ -25,7 +25,8 @@
 //!
 //! Two arrows lead back to `member`: from `forced` at the first start without the flag, and from `outdated` if no voter is ahead
 //! of it. A `forced` member can take every arrow that leaves `member`, and an `outdated` member can be forced or removed too. A
-//! member without data decides anew at each start whether it bootstraps, joins or restores.
+//! member without data decides anew at each start whether it bootstraps, joins or restores. A member of an automatic restore
+//! that cannot be completed goes from `member` back to `restoring`, and its next start discards the restored data.
 //!
 //! # Example
 //!

@@ -26,7 +26,7 @@ const ARROWS: &str = "empty>bootstrapping empty>joining empty>restoring \
     bootstrapping>joining bootstrapping>restoring bootstrapping>member bootstrapping>refused \
     joining>bootstrapping joining>restoring joining>member joining>refused \
     restoring>empty restoring>member restoring>forced refused>bootstrapping refused>joining refused>setting-aside \
-    member>forced member>outdated member>removed forced>outdated forced>removed \
+    member>forced member>outdated member>removed member>restoring forced>outdated forced>removed \
     outdated>member outdated>forced outdated>removed outdated>setting-aside \
     removed>setting-aside damaged>setting-aside setting-aside>empty";
 
