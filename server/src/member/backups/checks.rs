@@ -32,6 +32,7 @@ impl Checks {
         let mut sharing = Sharing::default();
         let mut rounds_left = 0;
         let mut reach = Reach::default();
+        let started_at = self.local.clock.now();
         loop {
             self.check_access(&mut reach);
             self.check_sharing(&mut sharing);
@@ -41,20 +42,23 @@ impl Checks {
                 rounds_left = RESTORE_ROUNDS - 1;
             }
             let pause = heartbeat.unwrap_or(ROUND_INTERVAL).min(ROUND_INTERVAL);
-            if self.pause(pause).is_err() {
+            if self.pause(pause, started_at).is_err() {
                 return;
             }
         }
     }
 
     /// Waits for the next round. If the member has no leader meanwhile, it lists its timeline once: the doctor needs that at once.
-    fn pause(&self, time: Duration) -> Result<(), Error> {
+    fn pause(&self, time: Duration, started_at: Duration) -> Result<(), Error> {
         let LocalMember { member, config, clock, executor, .. } = &*self.local;
         let ends_at = clock.now() + time;
         let mut options = self.uploading.as_ref().map(|(_, options)| options);
         while let Some(left) = ends_at.checked_sub(clock.now()).filter(|left| !left.is_zero()) {
             executor.sleep(left.min(config.raft.election_timeout))?;
-            let is_leaderless = member.leaderless_time() >= Some(2 * config.raft.election_timeout);
+            // A member that is restarted without a quorum has never had a leader to lose.
+            let uptime = clock.now().saturating_sub(started_at);
+            let is_leaderless = member.status().leader.is_none()
+                && member.leaderless_time().unwrap_or(uptime) >= 2 * config.raft.election_timeout;
             if let Some(options) = options.take_if(|_| is_leaderless) {
                 // The test of the access reports a location that fails.
                 drop(list_without_leader(options));
