@@ -3,56 +3,21 @@
 use std::sync::Arc;
 
 use kvorum_backup::{
-    Access, Choice, Current, Error, Executor, Fetched, Identities, Location, Point, Selection,
-    Target, TimelineId, Timelines, fetch, fetch_span,
+    Current, Error, Fetched, Location, Point, Target, TimelineId, Timelines, fetch, fetch_span,
 };
 use kvorum_machine::InitialState;
 use kvorum_types::ClusterId;
 
-use super::new_cluster::{local_time, restored, unix_now};
-use super::source::unix_seconds;
+use super::new_cluster::{local_time, restored};
+use super::opened::Opened;
 use super::{Progress, Source, install, successor};
 use crate::cli::process::Failure;
-use crate::config::{LocationAction, LocationCommand, RestoreArguments, When};
+use crate::config::{LocationCommand, RestoreArguments};
 use crate::member::staging::Staging;
 
 pub(crate) use super::timelines::{list, prune, set_current};
 
-/// A location, and the state that the flags choose in it.
-pub(super) struct Opened {
-    pub(super) location: Location,
-    pub(super) selection: Selection,
-}
-
 impl Opened {
-    pub(super) fn of(
-        LocationCommand { source, state, action }: &LocationCommand,
-    ) -> Result<Opened, Failure> {
-        let executor = Executor::new()?;
-        let location =
-            Location::open(source, &Access::of_process(state.uses_instance_credentials), executor);
-        let identities = state.identity_file.as_deref().map(Identities::read).transpose();
-        let target = match &state.when {
-            None => Target::Newest,
-            Some(When::Revision(revision)) => Target::Revision(*revision),
-            Some(When::Index(index)) => Target::Index(*index),
-            Some(When::Time(text)) => Target::Time(unix_seconds(text)?),
-        };
-        let identities = identities?.unwrap_or_default();
-        let selection = Selection {
-            timeline: state.cluster.clone().map_or(Choice::Current, Choice::Named),
-            target,
-            identities,
-            now: unix_now(),
-            drops_history: match action {
-                LocationAction::Restore(settings) => settings.mark_compacted,
-                LocationAction::Dump(_) => true,
-                _ => false,
-            },
-        };
-        Ok(Opened { location: location?, selection })
-    }
-
     fn fetch(&self, progress: &Arc<Progress>) -> Result<Fetched, Failure> {
         let state = fetch(&self.location, &self.selection, shown(progress));
         let state = state.map_err(self.failed())?;
@@ -62,10 +27,6 @@ impl Opened {
             ));
         }
         Ok(state)
-    }
-
-    pub(super) fn timelines(&self) -> Result<Timelines, Failure> {
-        Timelines::read(&self.location).map_err(self.failed())
     }
 
     /// `--restore-from` follows a named timeline to the current one, and the commands do not. So they say which one is current.
@@ -84,10 +45,6 @@ impl Opened {
             ),
         }
         Ok(())
-    }
-
-    pub(super) fn failed(&self) -> impl Fn(Error) -> Failure {
-        |error| format!("{}: {error}", self.location.url()).into()
     }
 }
 

@@ -9,6 +9,8 @@ mod files;
 #[cfg_attr(not(feature = "backup"), path = "no_location.rs")]
 pub(super) mod location;
 mod new_cluster;
+#[cfg(feature = "backup")]
+mod opened;
 mod prefixes;
 mod progress;
 pub(super) mod restore;

@@ -4,8 +4,8 @@ use indicatif::DecimalBytes;
 use kvorum_backup::{Choice, Current, Error, Pruning, Record, Span, Timeline, Timelines};
 use serde_json::json;
 
-use super::location::Opened;
 use super::new_cluster::local_time;
+use super::opened::Opened;
 use super::status::table;
 use crate::cli::process::Failure;
 use crate::config::{LocationCommand, SnapshotOutput};
