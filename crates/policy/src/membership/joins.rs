@@ -23,7 +23,7 @@ const MEMBERS_MAX: usize = 32;
 const UNRESPONSIVE_ELECTIONS: u32 = 3;
 
 const NO_LEADER: &str = "it has data, but no leader: start the other members. If a majority has lost its data, \
-                         see Disaster recovery in docs/operate/backups.md";
+                         see Disaster recovery in docs/operate/disaster-recovery.md";
 
 /// The reason why a newcomer is not listed now. It asks again.
 #[derive(Clone, Debug, Eq, PartialEq)]

@@ -42,7 +42,7 @@ fn no_leader(facts: &Facts, findings: &mut Findings) {
     let lacks_data = |it: &Member| it.raft().is_none() || matches!(it.state, State::Waiting(_));
     remedy.push(manual(match voters(facts).any(lacks_data) {
         true if facts.has_witness() => "delete no data, and force no member while another may run: read docs/operate/witness.md",
-        true => "delete no data, and only once you have seen that a majority of the disks is destroyed, read Disaster recovery in docs/operate/backups.md",
+        true => "delete no data, and only once you have seen that a majority of the disks is destroyed, read docs/operate/disaster-recovery.md",
         false => "if no election follows, check the disks and the logs",
     }));
     findings.add_steps(Critical, "no-leader", None, evidence, remedy);
