@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use kvorum_proto::admin::CheckAncestryRequest;
+use kvorum_proto::admin::ancestry_client::AncestryClient;
 use kvorum_proto::api::etcdserverpb as pb;
 use kvorum_server::Builder;
 use kvorum_server::config::{AuditOptions, RequestKind};
@@ -161,6 +163,15 @@ async fn requests_of_streams_leases_and_backups_are_logged() {
     for (user, outcome) in [("ada", "denied"), ("root", "allowed")] {
         let method = "etcdserverpb.Maintenance/Snapshot";
         line(&dir, json!({"user": user, "method": method, "outcome": outcome})).await;
+    }
+
+    // Any user may ask whose backup a file is. An empty header is refused only after the check of the user.
+    let mut ancestry = AncestryClient::new(root.endpoint.channel());
+    let nobody = User { token: None, ..ada.clone() };
+    for (user, name, outcome) in [(&nobody, None, "denied"), (&ada, Some("ada"), "failed")] {
+        assert!(ancestry.check(user.request(CheckAncestryRequest::default())).await.is_err());
+        let method = "kvorum.admin.v1.Ancestry/Check";
+        line(&dir, json!({"user": name, "method": method, "outcome": outcome})).await;
     }
 
     // The end of an open watch has a line too, also if its user is gone.

@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, pipe};
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -9,8 +10,8 @@ use kvorum_client::prefix_request;
 use kvorum_testkit::{Cluster, Endpoint, executable};
 
 use super::location::Folder;
-use super::saved::{save, write};
-use crate::operators::run;
+use super::saved::{restore, save, write};
+use crate::operators::{control, run};
 
 const MANY: usize = 250;
 
@@ -279,4 +280,77 @@ async fn json_has_a_line_for_each_key_and_a_summary() {
     ];
     assert_eq!(undo(&cluster, "--to 10 -w json").1.lines().collect::<Vec<_>>(), expected);
     assert_eq!(undo(&cluster, "--to 7 -w json --yes").0, 1, "a lease is gone");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn under_a_quota_an_undo_deletes_first_and_continues_past_a_refused_key() {
+    let cluster = Cluster::of(1).in_memory().start().await;
+    let endpoint = cluster.endpoint(0);
+    for key in ["p/a/1", "p/a/2", "p/b"] {
+        endpoint.put(key, "old").await.unwrap();
+    }
+    let flags = format!("--to {} --delete-newer --yes", revision(&endpoint).await);
+    for (old, new) in [("p/a/1", "p/x"), ("p/a/2", "p/y"), ("p/b", "p/z")] {
+        endpoint.delete(old).await.unwrap();
+        endpoint.put(new, "new").await.unwrap();
+    }
+    for line in ["quota set p/ --keys 3", "quota set p/a/ --keys 1"] {
+        assert_eq!(control(&cluster, 0, line).0, 0);
+    }
+    let (code, said, error) = undo(&cluster, &flags);
+    assert_eq!(count_old(&endpoint).await, 2, "{said}{error}");
+    assert_eq!(endpoint.get("p/b").await.unwrap().as_deref(), Some("old"));
+    assert!(said.contains(": refused (") && said.contains("3 deleted, 1 refused"), "{said}");
+    assert!(code == 1 && error.contains("quota of prefix \"p/a/\" exceeded"), "{error}");
+
+    assert_eq!(control(&cluster, 0, "quota delete p/a/").0, 0);
+    assert_eq!(undo(&cluster, &flags).0, 0);
+    assert_eq!(keys(&endpoint).await, "p/a/1=old p/a/2=old p/b=old ");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_undo_restores_the_largest_value_that_a_put_takes() {
+    const REQUEST_BYTES_MAX: usize = 4096;
+    let flag = format!("--max-request-bytes={REQUEST_BYTES_MAX}");
+    let cluster = Cluster::of(1).as_processes().flags([flag]).start().await;
+    let endpoint = cluster.endpoint(0);
+    let mut value = "x".repeat(REQUEST_BYTES_MAX);
+    while let Err(error) = endpoint.put("p/large", value.clone()).await {
+        assert!(error.message().contains("too large"), "{error}");
+        value.pop();
+    }
+    let flags = format!("--to {} --yes", revision(&endpoint).await);
+    endpoint.put("p/large", "new").await.unwrap();
+    let (code, _, error) = undo(&cluster, &flags);
+    assert_eq!(code, 0, "{error}");
+    assert_eq!(endpoint.get("p/large").await.unwrap(), Some(value));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_undo_warns_about_a_file_unless_it_is_of_the_cluster_or_of_an_ancestor() {
+    let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let mut files: Vec<PathBuf> = Vec::new();
+    let mut generations = Vec::new();
+    for dir in &dirs {
+        let mut cluster = Cluster::of(1).prepare();
+        if let Some(file) = files.last() {
+            tokio::task::block_in_place(|| restore(&cluster, file, &[]));
+        }
+        cluster.restart(0).await;
+        cluster.endpoint(0).put("p/key", "old").await.unwrap();
+        files.push(write(dir.path(), &save(&cluster.endpoint(0)).await.bytes));
+        generations.push(cluster);
+    }
+    let from = |file: &PathBuf| format!("--to 2 --from {}", file.display());
+    for file in &files {
+        let (code, _, error) = undo(&generations[2], &from(file));
+        assert!(code == 0 && !error.contains("Warning"), "{error}");
+    }
+
+    let stranger = Cluster::of(1).in_memory().start().await;
+    for flags in [from(&files[0]), from(&files[0]) + " --yes"] {
+        let (code, _, error) = undo(&stranger, &flags);
+        assert!(code == 0 && error.contains("this cluster does not continue"), "{error}");
+    }
+    assert_eq!(keys(&stranger.endpoint(0)).await, "p/key=old ");
 }

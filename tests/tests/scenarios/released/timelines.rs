@@ -68,6 +68,8 @@ async fn an_automatic_restore_follows_the_heir_that_a_release_has_recorded() {
             format!("--backup-recipients={RECIPIENT}"),
             format!("--backup-cluster={}", id(release, "first")),
             format!("--restore-ignore={}", id(release, "copy")),
+            // A release has noted no heartbeat, so the length of the watch follows from this interval.
+            "--backup-interval=50ms".to_owned(),
         ];
         let mut cluster = Cluster::of(1).as_processes().autopilot().flags(flags).start().await;
         let endpoint = cluster.endpoint(0);

@@ -264,6 +264,7 @@ mod tests {
             ("/etcdserverpb.Maintenance/Alarm", RootToChange),
             ("/etcdserverpb.Maintenance/Status", AnyUser),
             ("/etcdserverpb.Watch/Watch", Access::Keys(Keys::Watch)),
+            ("/kvorum.admin.v1.Ancestry/Check", AnyUser),
             ("/v3lockpb.Lock/Lock", Access::Keys(Keys::Lock)),
             ("/v3lockpb.Lock/Unlock", Access::Keys(Keys::Locked)),
         ] {

@@ -1,6 +1,6 @@
 //! Clusters that come back from their location by themselves.
 
-use kvorum_testkit::{Cluster, ClusterBuilder, Registers, eventually, seed};
+use kvorum_testkit::{Cluster, Registers, eventually, seed};
 
 use super::Folder;
 use crate::backup::saved::all;
@@ -9,16 +9,10 @@ use crate::operators::control;
 
 const BUMP: i64 = 1_000_000_000;
 
-fn piloted(folder: &Folder) -> ClusterBuilder {
-    let flags =
-        ["--backup-url", &folder.url(), "--restore-from", &folder.url(), "--backup-interval=50ms"];
-    Cluster::of(3).as_processes().autopilot().flags(flags)
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_that_loses_all_its_disks_comes_back_again_and_again() {
     let folder = Folder::new();
-    let mut cluster = piloted(&folder).flags(["--allow-empty-start"]).start().await;
+    let mut cluster = folder.restoring(3).flags(["--allow-empty-start"]).start().await;
     for round in ["first", "second"] {
         let load = Registers::start(cluster.endpoints(), 4, round, seed());
         load.wait_for_progress(50).await;
@@ -56,7 +50,7 @@ async fn a_cluster_that_loses_all_its_disks_comes_back_again_and_again() {
 #[tokio::test(flavor = "multi_thread")]
 async fn empty_members_wait_for_a_location_that_has_the_backups_of_one_cluster() {
     let folder = Folder::new();
-    let mut cluster = piloted(&folder).prepare();
+    let mut cluster = folder.restoring(3).prepare();
     for member in 0..3 {
         cluster.launch(member).await;
     }
@@ -72,7 +66,7 @@ async fn empty_members_wait_for_a_location_that_has_the_backups_of_one_cluster()
         ids.push(other.server(0).status().cluster);
     }
     cluster.launch_with(0, &["--allow-empty-start"]);
-    wait_for_page(&cluster, 0, "/readyz", "name one with --backup-cluster").await;
+    wait_for_page(&cluster, 0, "/readyz", "the location is ambiguous").await;
     cluster.kill(0);
 
     // A restore was interrupted after it had begun the log.
@@ -108,14 +102,15 @@ async fn empty_members_wait_for_a_backup_file_in_either_format() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_that_has_existed_is_restored_and_never_starts_empty() {
     let folder = Folder::new();
-    let mut cluster = piloted(&folder).flags(["--allow-empty-start"]).prepare();
+    let mut cluster = folder.restoring(3).flags(["--allow-empty-start"]).prepare();
     cluster.launch(0).await;
     (1..3).for_each(|member| cluster.launch_with(member, &["--initial-cluster-state=existing"]));
     wait_for_page(&cluster, 0, "/readyz", "a member has --initial-cluster-state existing").await;
     cluster.kill(0);
-    let old = folder.cluster(1, |_| {}).start().await;
+    let mut old = folder.cluster(1, |_| {}).start().await;
     old.endpoint(0).put("key", "value").await.unwrap();
     folder.save(&old).await;
+    old.kill(0);
     cluster.launch_with(0, &["--initial-cluster-state=existing"]);
     wait_for_readyz(&cluster, 2).await;
     assert_eq!(cluster.endpoint(2).get("key").await.unwrap().as_deref(), Some("value"));
@@ -124,10 +119,11 @@ async fn a_cluster_that_has_existed_is_restored_and_never_starts_empty() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_log_that_an_earlier_start_never_used_is_no_obstacle_to_a_restore() {
     let folder = Folder::new();
-    let old = folder.cluster(1, |_| {}).start().await;
+    let mut old = folder.cluster(1, |_| {}).start().await;
     old.endpoint(0).put("key", "value").await.unwrap();
     folder.save(&old).await;
-    let mut cluster = piloted(&folder).prepare();
+    old.kill(0);
+    let mut cluster = folder.restoring(3).prepare();
     let mut manual = Cluster::of(3).as_processes().prepare();
     manual.launch(0).await;
     eventually("its state", async || manual.data_dir(0).join("member/state").metadata()).await;

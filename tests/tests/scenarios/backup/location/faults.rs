@@ -214,7 +214,6 @@ async fn a_copy_beside_an_idle_original_is_not_taken_for_its_heir() {
     copy.restart(0).await;
     copy.endpoint(0).put("staging", "junk").await.unwrap();
     folder.save(&copy).await;
-    eventually("the mark", async || folder.objects("copy").pop().ok_or("none")).await;
     assert!(folder.refusal(&[]).contains("--backup-cluster"));
     let named = format!("--backup-cluster={}", original.server(0).status().cluster);
     assert_eq!(folder.restored(&[&named]).await.endpoint(0).get("staging").await.unwrap(), None);

@@ -1,6 +1,7 @@
 //! The figure that says whether a cluster is backed up, the doctor's findings, and `kvorumctl backup`.
 
 use std::fs;
+use std::os::unix::fs::symlink;
 use std::time::Duration;
 
 use kvorum_testkit::{Cluster, eventually};
@@ -159,7 +160,7 @@ async fn a_restore_that_would_be_stuck_or_lacks_its_key_is_a_finding() {
     fs::write(&identity, SECRET_KEY).unwrap();
     let unrelated = folder.cluster(1, |_| {}).start().await;
     folder.save(&unrelated).await;
-    wait_for_doctor(&cluster, "bring this cluster back: there are backups of several").await;
+    wait_for_doctor(&cluster, "bring this cluster back: the location is ambiguous").await;
     assert!(!control(&cluster, 0, "doctor").1.contains("restore-no-identity"));
 }
 
@@ -179,4 +180,44 @@ async fn a_member_that_would_upload_in_clear_is_a_finding() {
     launch(&mut cluster, 0, Some(&folder), &["--backup-recipients", PUBLIC_KEY]);
     launch(&mut cluster, 1, Some(&folder), &[]);
     wait_for_doctor(&cluster, "backup-recipients on m1: has no --backup-recipients").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_alone_cannot_reach_the_location_hands_over_until_it_can() {
+    let folder = Folder::new();
+    let mount = folder.0.path().join("mount");
+    symlink(folder.path(), &mount).unwrap();
+    let mut cluster = folder.processes(3).prepare();
+    let url = format!("--backup-url=file://{}", mount.display());
+    cluster.launch_with(0, &[&url, "--leader-priority=5"]);
+    (1..3).for_each(|member| cluster.launch_with(member, &[]));
+    let wait_for_lead = async || {
+        eventually("m0 to lead", async || match cluster.leader().await {
+            0 => Ok(()),
+            other => Err(other),
+        })
+        .await;
+    };
+    wait_for_lead().await;
+    eventually("a backup", async || cluster.client_of(0).save_backup().await).await;
+
+    fs::remove_file(&mount).unwrap();
+    folder.save(&cluster).await;
+    assert_ne!(cluster.leader().await, 0);
+    symlink(folder.path(), &mount).unwrap();
+    wait_for_lead().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_a_quorum_the_doctor_prints_the_revisions_of_the_location_and_of_the_member() {
+    let folder = Folder::new();
+    let mut cluster = folder.processes(3).start().await;
+    let own = folder.save(&cluster).await;
+    eventually("a read", async || cluster.endpoint(0).get("last").await).await;
+    cluster.stop(0).await;
+    let saved = folder.save(&cluster).await;
+    (1..3).for_each(|member| cluster.kill(member));
+    cluster.launch(0).await;
+    let text = format!("the location has revision {saved}; m0 has revision {own}");
+    wait_for_doctor(&cluster, &text).await;
 }

@@ -8,15 +8,9 @@ use super::Folder;
 use crate::backup::saved::{restore, restore_member, token};
 use crate::cluster::autopilot::{wait_for_page, wait_for_readyz};
 
-/// Members that upload to the folder once they are started.
-fn prepare(folder: &Folder, member_count: usize) -> Cluster {
-    let flags = ["--backup-url", &folder.url(), "--backup-interval=50ms"];
-    Cluster::of(member_count).as_processes().flags(flags).prepare()
-}
-
 /// Lets a cluster write its name and upload that, and kills it. It is restored with `flags`, or else new. Returns its id.
 async fn run(folder: &Folder, name: &str, flags: Option<&[&str]>) -> String {
-    let mut cluster = prepare(folder, 1);
+    let mut cluster = folder.processes(1).prepare();
     if let Some(flags) = flags {
         tokio::task::block_in_place(|| restore(&cluster, Path::new(&folder.url()), flags));
     }
@@ -39,16 +33,12 @@ async fn run_long_ago(folder: &Folder) -> String {
     format!("{id:x}")
 }
 
-async fn owner(folder: &Folder, flags: &[&str]) -> String {
-    folder.restored(flags).await.endpoint(0).get("owner").await.unwrap().unwrap()
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn a_recorded_heir_is_followed_a_copy_is_not_and_a_prune_leaves_the_heir() {
     let folder = Folder::new();
     let first = run_long_ago(&folder).await;
     let production = run(&folder, "production", Some(&["--as-heir"])).await;
-    assert_eq!(owner(&folder, &[]).await, "production");
+    assert_eq!(folder.owner(&[]).await, "production");
     let copy = run(&folder, "copy", Some(&["--backup-cluster", &first])).await;
     let refusal = folder.refusal(&[]);
     assert!(refusal.contains(&production) && refusal.contains(&copy), "{refusal}");
@@ -61,15 +51,15 @@ async fn a_recorded_heir_is_followed_a_copy_is_not_and_a_prune_leaves_the_heir()
     assert!(verdict(&first).contains("to remove") && verdict(&copy).contains("may still run"));
     assert_eq!(folder.objects(""), objects);
     folder.tool("prune", &[&named[..], &["--yes"]].concat()).unwrap();
-    assert_eq!(folder.path().read_dir().unwrap().count(), 2);
-    assert_eq!(owner(&folder, &named).await, "production");
+    assert_eq!(folder.timeline_count(), 2);
+    assert_eq!(folder.owner(&named).await, "production");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_is_restored_after_the_others_have_uploaded_is_told_how_to_join_them() {
     let folder = Folder::new();
     let old = run(&folder, "old", None).await;
-    let mut cluster = prepare(&folder, 3);
+    let mut cluster = folder.processes(3).prepare();
     let url = folder.url();
     let restore_one = |cluster: &Cluster, member, flags: &[&str]| {
         tokio::task::block_in_place(|| restore_member(cluster, member, Path::new(&url), flags));
@@ -93,13 +83,18 @@ async fn a_member_that_is_restored_after_the_others_have_uploaded_is_told_how_to
     cluster.restart(2).await;
     cluster.endpoint(2).put("owner", "new").await.unwrap();
     folder.save(&cluster).await;
-    assert_eq!(owner(&folder, &[]).await, "new");
+    assert_eq!(folder.owner(&[]).await, "new");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_automatic_restore_waits_while_the_newest_state_is_too_old() {
     let folder = Folder::new();
     run_long_ago(&folder).await;
+    let names = || {
+        let entries = walkdir::WalkDir::new(folder.path()).sort_by_file_name().into_iter();
+        entries.map(|entry| entry.unwrap().into_path()).collect::<Vec<_>>()
+    };
+    let before = names();
     let flags = ["--restore-from", &folder.url()];
     let mut cluster = Cluster::of(1).as_processes().autopilot().flags(flags).prepare();
     cluster.launch_with(0, &["--restore-max-age=24h"]);
@@ -109,7 +104,7 @@ async fn an_automatic_restore_waits_while_the_newest_state_is_too_old() {
     wait_for_readyz(&cluster, 0).await;
     assert_eq!(cluster.endpoint(0).get("last").await.unwrap().as_deref(), Some("write"));
     assert!(cluster.process(0).log().contains("age_seconds"));
-    assert!(folder.objects("heir").is_empty(), "it uploads elsewhere, so it is a copy");
+    assert_eq!(names(), before, "it uploads elsewhere, so it is a copy");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -133,24 +128,8 @@ async fn the_printed_flags_give_the_same_cluster_while_the_old_one_goes_on() {
     assert_eq!(restore(&first[1].split(' ').collect::<Vec<_>>()), first);
 }
 
-/// A member that restores itself from the folder, and uploads there.
-fn prepare_automatic(folder: &Folder) -> Cluster {
-    let url = folder.url();
-    let flags = ["--backup-url", &url, "--restore-from", &url, "--backup-interval=50ms"];
-    Cluster::of(1).as_processes().autopilot().flags(flags).prepare()
-}
-
-/// Starts an empty member, which has to wait, and then again with the flag that it advises.
-async fn start_ignoring(cluster: &mut Cluster, id: &str) {
-    cluster.launch(0).await;
-    wait_for_page(cluster, 0, "/readyz", &format!("--restore-ignore {id}")).await;
-    cluster.kill(0);
-    cluster.launch_with(0, &["--restore-ignore", id]);
-    wait_for_readyz(cluster, 0).await;
-}
-
 #[tokio::test(flavor = "multi_thread")]
-async fn an_heir_that_is_lost_before_its_first_backup_makes_the_restore_ask() {
+async fn an_heir_that_is_lost_before_its_first_backup_is_restored_from_its_parent() {
     let folder = Folder::new();
     run(&folder, "old", None).await;
     let heir =
@@ -158,26 +137,23 @@ async fn an_heir_that_is_lost_before_its_first_backup_makes_the_restore_ask() {
     let lost = heir.endpoint(0).put("owner", "heir").await.unwrap().header.unwrap();
     let refusal = folder.refusal(&["--as-heir", "--bump-revision=1000000001", "--mark-compacted"]);
     assert!(refusal.contains("may have been used"), "{refusal}");
-    let mut cluster = prepare_automatic(&folder);
-    start_ignoring(&mut cluster, &format!("{:x}", lost.cluster_id)).await;
+    let cluster = folder.restoring(1).start().await;
     assert!(folder.save(&cluster).await > lost.revision);
-    assert_eq!(owner(&folder, &[]).await, "old");
+    assert_eq!(folder.owner(&[]).await, "old");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_that_has_restored_itself_does_not_come_back_on_the_machines_of_production() {
+async fn an_automatic_restore_waits_beside_a_copy_and_the_flag_that_it_advises_works() {
     let folder = Folder::new();
-    let mut clusters = [(); 2].map(|()| prepare_automatic(&folder));
-    let mut ids = Vec::new();
-    for (cluster, name) in clusters.iter_mut().zip(["production", "copy"]) {
-        cluster.launch_with(0, &["--allow-empty-start"]);
-        wait_for_readyz(cluster, 0).await;
-        ids.push(cluster.endpoint(0).put("owner", name).await.unwrap().header.unwrap().cluster_id);
-        folder.save(cluster).await;
-        cluster.wipe(0);
-    }
-    start_ignoring(&mut clusters[0], &format!("{:x}", ids[1])).await;
-    assert_eq!(clusters[0].endpoint(0).get("owner").await.unwrap().as_deref(), Some("production"));
+    run(&folder, "production", None).await;
+    let copy = run(&folder, "copy", Some(&[])).await;
+    let mut cluster = folder.restoring(1).prepare();
+    cluster.launch(0).await;
+    wait_for_page(&cluster, 0, "/readyz", &format!("--restore-ignore {copy}")).await;
+    cluster.kill(0);
+    cluster.launch_with(0, &["--restore-ignore", &copy]);
+    wait_for_readyz(&cluster, 0).await;
+    assert_eq!(cluster.endpoint(0).get("owner").await.unwrap().as_deref(), Some("production"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -195,7 +171,7 @@ async fn a_second_restore_of_a_state_reuses_neither_the_id_nor_the_revisions_of_
     let folder = Folder::new();
     let old = run(&folder, "old", None).await;
     let flags = ["--as-heir", "--to-revision=2", "--mark-compacted", "--bump-revision=1000"];
-    let mut heir = prepare(&folder, 1);
+    let mut heir = folder.processes(1).prepare();
     tokio::task::block_in_place(|| restore(&heir, Path::new(&folder.url()), &flags));
     heir.restart(0).await;
     folder.save(&heir).await;
@@ -215,5 +191,5 @@ async fn a_second_restore_of_a_state_reuses_neither_the_id_nor_the_revisions_of_
     assert!(refusal.contains("has replaced the named one"), "{refusal}");
     assert!(refusal.contains("take --bump-revision 2001"), "{refusal}");
     run(&folder, "second", Some(&[&flags[..3], &["--bump-revision=2001"]].concat())).await;
-    assert_eq!(owner(&folder, &[]).await, "second");
+    assert_eq!(folder.owner(&[]).await, "second");
 }

@@ -14,7 +14,7 @@ async fn no_member_starts_on_an_interrupted_restore_and_the_command_can_be_repea
     let old = folder.cluster(1, |_| {}).start().await;
     folder.save(&old).await;
     let url = folder.url();
-    // The kernel kills the restore at its first write beyond this size: in the download, or in the member's files.
+    // The kernel kills the restore at its first write beyond this size: in the first of the member's files, or in a later one.
     for file_blocks_max in [0, 8] {
         let mut cluster = Cluster::of(1).as_processes().prepare();
         let script = format!("ulimit -c 0; ulimit -f {file_blocks_max}; exec \"$@\"");
@@ -24,7 +24,7 @@ async fn no_member_starts_on_an_interrupted_restore_and_the_command_can_be_repea
         let killed = tokio::task::block_in_place(|| killed.output()).unwrap();
         assert_eq!(killed.status.code(), None, "{killed:?}");
         let mut left = walkdir::WalkDir::new(cluster.data_dir(0)).into_iter().flatten();
-        assert_eq!(left.any(|it| it.file_type().is_file()), file_blocks_max > 0);
+        assert!(left.any(|it| it.file_type().is_file()));
 
         cluster.launch_with(0, &[]);
         eventually("the refusal", async || {

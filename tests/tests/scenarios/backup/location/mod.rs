@@ -2,11 +2,15 @@
 
 mod autopilot;
 mod coverage;
+mod erasures;
 mod faults;
 mod health;
 mod heirs;
 mod interrupted;
+mod reads;
 mod restores;
+mod takeovers;
+mod timelines;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -55,6 +59,21 @@ impl Folder {
         Cluster::of(member_count)
             .in_memory()
             .configure(move |member| member.backup(options.clone()))
+    }
+
+    /// Processes that upload here.
+    fn processes(&self, member_count: usize) -> ClusterBuilder {
+        let flags = ["--backup-url", &self.url(), "--backup-interval=50ms"];
+        Cluster::of(member_count).as_processes().flags(flags)
+    }
+
+    /// Processes that upload here, and restore themselves from here. They first watch the location for 3 s.
+    fn restoring(&self, member_count: usize) -> ClusterBuilder {
+        self.processes(member_count).autopilot().flags(["--restore-from", &self.url()])
+    }
+
+    fn timeline_count(&self) -> usize {
+        self.path().read_dir().unwrap().flatten().filter(|it| it.path().is_dir()).count()
     }
 
     /// The objects whose names begin with `kind`, in order.
@@ -108,6 +127,11 @@ impl Folder {
         tokio::task::block_in_place(|| restore(&cluster, Path::new(&self.url()), flags));
         cluster.restart(0).await;
         cluster
+    }
+
+    /// The value of the key `owner` in a state here.
+    async fn owner(&self, flags: &[&str]) -> String {
+        self.restored(flags).await.endpoint(0).get("owner").await.unwrap().unwrap()
     }
 
     /// The error of a restore, which must leave no file.

@@ -5,7 +5,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use kvorum_client::admin::Quota;
 use kvorum_random::Random;
-use kvorum_testkit::seed;
+use kvorum_testkit::{Endpoint, Port, Process, eventually, seed};
 
 use super::{Folder, PUBLIC_KEY, SECRET_KEY};
 use crate::backup::increments::{content, work};
@@ -132,4 +132,54 @@ async fn a_quota_that_was_set_after_the_full_backup_is_restored() {
     let restored = folder.restored(&[]).await;
     assert_eq!(restored.client().quotas().await.unwrap(), cluster.client().quotas().await.unwrap());
     assert!(restored.endpoint(0).put("last2", "").await.unwrap_err().message().contains("quota"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_needs_no_space_for_history_that_was_compacted() {
+    const VALUE_BYTES: usize = 512 << 10;
+    const PUT_COUNT: usize = 24;
+    // A segment of the log takes 4 MiB in the small profile.
+    const FILE_BYTES_MAX: usize = VALUE_BYTES * PUT_COUNT / 2;
+    let folder = Folder::new();
+    let cluster = folder.cluster(1, |_| {}).start().await;
+    folder.save(&cluster).await;
+    // The changes compress so well that no new full backup is due.
+    let endpoint = cluster.endpoint(0);
+    for _ in 0..PUT_COUNT {
+        endpoint.put("status", "x".repeat(VALUE_BYTES)).await.unwrap();
+    }
+    endpoint.compact(folder.save(&cluster).await).await.unwrap();
+    folder.save(&cluster).await;
+    assert_eq!(folder.objects("full").len(), 1);
+
+    // The limit, in blocks of 512 bytes, also holds for a temporary file that has no name.
+    let dir = tempfile::tempdir().unwrap();
+    let script = format!("ulimit -c 0; ulimit -f {}; exec \"$@\"", FILE_BYTES_MAX / 512);
+    let path = |name| dir.path().join(name);
+    fs::write(path("secret"), "a secret for tests only").unwrap();
+    let [clients, peers] = [(); 2].map(|()| Port::reserve());
+    let flags = [
+        "--profile=small".to_owned(),
+        "--autopilot".to_owned(),
+        format!("--autopilot-secret-file={}", path("secret").display()),
+        format!("--restore-from={}", folder.url()),
+        format!("--data-dir={}", path("data").display()),
+        format!("--listen-client-urls={}", clients.url()),
+        format!("--advertise-client-urls={}", clients.url()),
+        format!("--listen-peer-urls={}", peers.url()),
+        format!("--initial-advertise-peer-urls={}", peers.url()),
+        format!("--initial-cluster=default={}", peers.url()),
+    ];
+    let shell = ["sh", "-c", &script, "sh"].map(str::to_owned);
+    let mut member = Process::start_under(&shell, flags, &path("log"));
+    let endpoint = Endpoint::new(&clients.url());
+    let value = eventually("the restore", async || {
+        assert!(member.is_running(), "a file has outgrown its limit");
+        endpoint.get("status").await
+    })
+    .await;
+    assert_eq!(value.unwrap().len(), VALUE_BYTES);
+    let files = path("data/member/state").read_dir().unwrap().flatten();
+    let bytes: u64 = files.filter_map(|it| it.metadata().ok()).map(|it| it.len()).sum();
+    assert!(bytes < 2 * VALUE_BYTES as u64, "{bytes} bytes");
 }
