@@ -8,7 +8,7 @@ from cluster import IMAGE
 from operators import CA_FLAG, TLS, define, issue_certificate
 from pods import Pods
 from processes import Server, expect, output, section, wait_for
-from releases import Release, Writer, kubectl, writing
+from releases import BASE_VALUES, Release, Writer, kubectl, writing
 
 LOCATION = "file:///backups"
 ALL_VALUES = {
@@ -17,6 +17,8 @@ ALL_VALUES = {
     "tls": TLS,
     "backup": {"url": LOCATION},
     "restore": {"from": LOCATION, "allowEmptyStart": True},
+    # A restore first watches the location for 36 intervals.
+    "extraArgs": [*BASE_VALUES["extraArgs"], "--backup-interval=1s"],
     "extraVolumes": [{"name": "backups", "persistentVolumeClaim": {"claimName": "backups"}}],
     "extraVolumeMounts": [{"name": "backups", "mountPath": "/backups"}],
     "networkPolicy": {"enabled": True},

@@ -23,7 +23,7 @@ CHART = ROOT / "packaging/helm"
 TIMEOUT = "--timeout=5m"
 PATIENCE = ("--dial-timeout=15s", "--command-timeout=15s")
 # A busy machine must not cause elections.
-BASE_VALUES = {"image": f"{IMAGE}:1", "extraArgs": ["--heartbeat-interval=200", "--election-timeout=2000"]}
+BASE_VALUES: Object = {"image": f"{IMAGE}:1", "extraArgs": ["--heartbeat-interval=200", "--election-timeout=2000"]}
 WRITE_PAUSE_SECONDS = 0.2
 # The number of writes that `verify` waits for.
 VERIFIED_WRITES = 5
