@@ -9,8 +9,8 @@
 //!  |--- a restart of the first member discards the attempt ------|
 //! ```
 //!
-//! A learner gives its data up only if every other initial member answers, and none of them can continue the attempt. An
-//! unresponsive member may be the first one, which may be about to promote the learner.
+//! A member may give the attempt up only if its own log has no write of a client. Such a write comes after the entry that gives a
+//! majority its votes. The member then needs proof that the others cannot go on either; [`Part`] says which.
 
 use super::action::{Action, Exit, Wait};
 
@@ -23,12 +23,28 @@ pub struct Attempt {
     pub must_take_over: bool,
     /// The number of voters in the committed configuration. In a joint one, that of the smaller set.
     pub committed_voter_count: usize,
-    /// True if this member has no vote, and its log names at most one voter. That log then has no write of a client.
-    pub is_learner: bool,
+    /// This member's part, by the newest configuration in its log.
+    pub part: Part,
     /// The number of learners that have caught up. Only the leader knows that.
     pub caught_up_count: usize,
     /// The answer of each other initial member.
     pub peers: Vec<AttemptPeer>,
+}
+
+/// A member's part in an attempt.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub enum Part {
+    /// Entries can be committed without this member, so its log may be behind. It gives up only if every other initial member
+    /// answers, and none of them can continue: an unresponsive one may be about to promote it.
+    Dispensable,
+    /// It is one of at most two voters, so no entry is committed without it. It gives up if the other voter has lost its data.
+    Indispensable {
+        /// True if the other voter has just answered that it is empty, or has another cluster.
+        has_lost_partner: bool,
+    },
+    /// Its log gives a majority its votes, and may have writes of clients. It never gives up.
+    #[default]
+    Majority,
 }
 
 /// The answer of an initial member to a member of an attempt.
@@ -36,7 +52,7 @@ pub struct Attempt {
 pub enum AttemptPeer {
     /// It has no data.
     Empty,
-    /// It is a learner of an attempt.
+    /// It is a [`Part::Dispensable`] member of an attempt.
     Learner,
     /// It has the data of another cluster.
     OtherCluster,
@@ -46,10 +62,12 @@ pub enum AttemptPeer {
 
 impl Attempt {
     pub(super) fn decide(&self) -> Action {
-        let is_lost = match self.must_take_over {
+        let is_lost = match self.part {
             // The old cluster has come back, and the others have joined that one.
-            true => self.peers.contains(&AttemptPeer::OtherCluster),
-            false => self.is_learner && !self.peers.contains(&AttemptPeer::MayContinue),
+            _ if self.must_take_over => self.peers.contains(&AttemptPeer::OtherCluster),
+            Part::Dispensable => !self.peers.contains(&AttemptPeer::MayContinue),
+            Part::Indispensable { has_lost_partner } => has_lost_partner,
+            Part::Majority => false,
         };
         if !self.must_take_over && self.committed_voter_count >= self.quorum {
             Action::Serve

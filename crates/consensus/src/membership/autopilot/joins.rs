@@ -40,7 +40,10 @@ impl<E: Environment> Pilot<E> {
             return Ok(Outcome::Deferral(self.answer_announcement(newcomer)));
         }
         joins::check_request(newcomer, self.raft.settings.cluster)?;
-        if let Some(outcome) = self.look_up(newcomer) {
+        // A restore may be given up, and its members must then not keep each other in it. So only its leader confirms a listing.
+        let leads = self.raft.leader().is_some_and(|id| self.raft.is_me(id));
+        let may_confirm = leads || !self.raft.attempt.is_pending();
+        if let Some(outcome) = self.look_up(newcomer).filter(|_| may_confirm) {
             return Ok(outcome);
         }
         let leader = self.raft.leader().ok_or(Deferral::NoLeader)?;
@@ -71,9 +74,11 @@ impl<E: Environment> Pilot<E> {
         }
         let (members, is_bootstrap) = self.list();
         let former = newcomer.former.map(|it| it.member_id);
-        // An entry that an operator has added for these URLs, and whose member has never run, goes to the newcomer.
+        // An entry that an operator has added for these URLs, and whose member has never run, goes to the newcomer. No operator
+        // can add one during a restore.
         let is_reserved = |node: &&peer::Node| {
             node.name.is_empty()
+                && !self.raft.attempt.is_pending()
                 && are_same_urls(&node.peer_urls, &newcomer.peer_urls)
                 && Some(node.id) != former
                 && !self.health.has_seen_log(MemberId(node.id))

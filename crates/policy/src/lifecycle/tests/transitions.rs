@@ -10,7 +10,8 @@ use kvorum_proto::peer::{BootstrapOffer, DiscoveredMember, Joined, ProbeReply, S
 use super::samples::*;
 use crate::lifecycle::{
     Action, Answer, Attempt, AttemptPeer, BackupSource, Event, FirstStart, Flags, Force, ForceFlag,
-    MemberLists, OldAddress, Opened, Original, OtherCluster, Pods, Refusals, Search, State, decide,
+    MemberLists, OldAddress, Opened, Original, OtherCluster, Part, Pods, Refusals, Search, State,
+    decide,
 };
 
 const HEAD: &str = "\
@@ -204,11 +205,12 @@ impl Table {
             quorum: 2,
             must_take_over: true,
             committed_voter_count: 1,
-            is_learner: false,
+            part: Part::Indispensable { has_lost_partner: false },
             caught_up_count,
             peers: vec![Learner, peer],
         };
-        let learner = |peer| Attempt { must_take_over: false, is_learner: true, ..first(0, peer) };
+        let later = |part, peer| Attempt { must_take_over: false, part, ..first(0, peer) };
+        let learner = |peer| later(Part::Dispensable, peer);
         for (name, attempt) in [
             ("the first member is alone", first(0, Empty)),
             ("a majority has joined the first member", first(1, Empty)),
@@ -217,7 +219,11 @@ impl Table {
             ("the first member answers a learner that it is empty", learner(Empty)),
             (
                 "the first member is empty, and this one may have a vote",
-                Attempt { is_learner: false, ..learner(Empty) },
+                later(Part::Majority, Empty),
+            ),
+            (
+                "the other of two voters is empty, and no majority has its votes",
+                later(Part::Indispensable { has_lost_partner: true }, Empty),
             ),
             ("a majority votes", Attempt { committed_voter_count: 2, ..learner(Empty) }),
         ] {

@@ -1,5 +1,6 @@
 //! Takes a member of an automatic restore to the end of its attempt, or gives the attempt up.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kvorum_policy::lifecycle::{Action, Event, Exit};
@@ -13,15 +14,15 @@ impl<E: Environment> Lifecycle<E> {
     /// Returns only if the member has to exit, or its disk fails. Call it once the member votes.
     pub(super) async fn run_attempt(&self) -> Result<Exit, FatalError> {
         let attempt = &self.raft.attempt;
-        let mut peers = None;
         let mut asks_at = self.raft.now() + self.raft.election_timeout();
         while attempt.is_pending() {
             // An answer counts only for the decision right after it.
+            let mut answers = BTreeMap::new();
             if self.raft.now() >= asks_at {
-                peers = Some(self.pilot.ask_about_attempt().await);
+                answers = self.pilot.ask_about_attempt().await;
                 asks_at = self.raft.now() + self.raft.election_timeout();
             }
-            match self.decide(Event::Attempt(&self.pilot.attempt_facts(peers.take()))) {
+            match self.decide(Event::Attempt(&self.pilot.attempt_facts(&answers))) {
                 Action::Serve => {
                     tracing::info!(
                         "autopilot: a majority of the initial members votes: serving clients"

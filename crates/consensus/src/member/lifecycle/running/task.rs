@@ -81,6 +81,8 @@ impl<E: Environment> Lifecycle<E> {
     /// Records the state in which the member exits, and returns the error for its program.
     async fn exit(&self, exit: Exit) -> FatalError {
         match exit {
+            // Whatever ends a member of a restore that has not served, its data is worthless, and would block the next restore.
+            _ if self.pilot.holds_only_attempt() => self.give_attempt_up().await,
             Exit::Removed { by_force } => {
                 self.record_removal(by_force).await;
                 FatalError::Removed
