@@ -24,6 +24,7 @@ use crate::location::Location;
 use crate::name::{TimelineId, utc};
 use crate::plan::{Target, is_past};
 use crate::timeline::{End, Timeline};
+use crate::upload::HEARTBEAT_TIME_MAX;
 
 /// More revisions than the old cluster can have made after its last backup. Kubernetes' caches depend on that.
 pub const BUMP_REVISION: u64 = 1_000_000_000;
@@ -33,6 +34,9 @@ const WATCHED_HEARTBEATS: u32 = 3;
 
 /// Names count time in whole seconds, so a shorter watch could miss a heartbeat.
 const WATCH_TIME_MIN: Duration = Duration::from_secs(3);
+
+/// A timeline that has been silent for less time may belong to a running cluster, even if the clocks differ.
+const RECENT_SECONDS: u64 = 60 * 60;
 
 /// The settings of an automatic restore.
 #[derive(Clone, Default)]
@@ -112,8 +116,23 @@ impl Watch {
         now: u64,
     ) -> Result<Watched, Error> {
         let began_at = clock();
-        let decision = restore.decide(&Timelines::read(location)?, now).map_err(with_advice)?;
+        let decision =
+            self.decide(restore, &Timelines::read(location)?, now).map_err(with_advice)?;
         Ok(self.observe(decision, began_at, clock()))
+    }
+
+    /// The age of a state counts when its watch begins. Otherwise no limit below the time of a watch could ever be met.
+    fn decide(
+        &self,
+        restore: &AutomaticRestore,
+        timelines: &Timelines,
+        now: u64,
+    ) -> Result<Decision, Error> {
+        let decision = restore.without_age_limit().decide(timelines, now)?;
+        match self.unchanged.as_ref().is_some_and(|(last, _)| *last == decision) {
+            true => Ok(decision),
+            false => restore.decide(timelines, now),
+        }
     }
 
     /// Only the time from the end of one listing to the beginning of another counts as silence.
@@ -162,14 +181,28 @@ impl AutomaticRestore {
             }
         };
         watched.retain(|_| self.takes_over);
-        let heartbeat = |it: &&Timeline| it.heartbeat_interval().unwrap_or(self.heartbeat_interval);
-        let heartbeat = watched.iter().map(heartbeat).max().unwrap_or_default();
+        let heartbeat =
+            watched.iter().map(|it| self.heartbeat_of(it, now)).max().unwrap_or_default();
         Ok(Decision {
             source,
             watched: watched.iter().map(|it| (it.id, it.extent())).collect(),
             watch_time: heartbeat.saturating_mul(WATCHED_HEARTBEATS).max(WATCH_TIME_MIN),
             record_sequence: timelines.stored.sequence(),
         })
+    }
+
+    fn without_age_limit(&self) -> AutomaticRestore {
+        AutomaticRestore { age_max: None, ..self.clone() }
+    }
+
+    /// The time between two signs of life in a timeline. A writer before version 0.5.0 noted none, and may have had the
+    /// longest one, unless its timeline has long been silent.
+    fn heartbeat_of(&self, timeline: &Timeline, now: u64) -> Duration {
+        let is_recent = timeline
+            .end()
+            .is_some_and(|end| now.saturating_sub(end.stamp.seconds) < RECENT_SECONDS);
+        let least = if is_recent { HEARTBEAT_TIME_MAX } else { Duration::ZERO };
+        timeline.heartbeat_interval().unwrap_or(self.heartbeat_interval.max(least))
     }
 
     /// Makes the first pass over the state of a decision, for the new cluster with this id.
@@ -201,7 +234,8 @@ impl AutomaticRestore {
         Ok(Restored { state: Some(state), bump, takeover })
     }
 
-    /// Lists the location once more, and makes the restored cluster current. Returns the clusters that it has replaced.
+    /// Lists the location once more, and makes the restored cluster current. Returns the clusters that it has watched,
+    /// and so has found silent.
     ///
     /// It can be repeated after a failed request. After [`Error::Overtaken`] the restored data must be discarded.
     pub fn take_over(
@@ -216,7 +250,7 @@ impl AutomaticRestore {
         let timelines = Timelines::read(location)?;
         let stored = timelines.stored.record().map_err(Error::Overtaken)?;
         let source = decision.source.map(|(timeline, _)| timeline);
-        let record = match stored.filter(|record| record.current == *current) {
+        match stored.filter(|record| record.current == *current) {
             // The answer to an earlier attempt was lost.
             Some(record) if timelines.stored.sequence() > decision.record_sequence => {
                 let has_ended =
@@ -224,24 +258,21 @@ impl AutomaticRestore {
                 if !decision.watched.iter().all(has_ended) {
                     return Err(Error::Overtaken("the old cluster has uploaded again".to_owned()));
                 }
-                record.clone()
             }
             _ => {
                 // The age was checked before the download, which may have taken long.
-                let restore = AutomaticRestore { age_max: None, ..self.clone() };
-                match restore.decide(&timelines, now) {
+                match self.without_age_limit().decide(&timelines, now) {
                     Ok(again) if again == *decision => {}
                     Ok(_) => {
                         return Err(Error::Overtaken("a cluster has written to it".to_owned()));
                     }
                     Err(error) => return Err(Error::Overtaken(error.to_string())),
                 }
-                let record = timelines.record_for(*current, source);
-                timelines.replace_record(location, &record).map(|()| record)?
+                timelines.replace_record(location, &timelines.record_for(*current, source))?;
             }
-        };
-        let replaced = decision.watched.iter().map(|(id, _)| id).chain(record.predecessors.first());
-        let mut clusters: Vec<ClusterId> = replaced.map(|id| id.cluster).collect();
+        }
+        let mut clusters: Vec<ClusterId> =
+            decision.watched.iter().map(|(id, _)| id.cluster).collect();
         clusters.dedup();
         Ok(clusters)
     }
@@ -325,6 +356,28 @@ mod tests {
         assert_eq!(look(60, 32), "30 s: a cluster still");
         assert_eq!(look(60, 63), "0 s: a cluster still");
         assert_eq!(look(60, 64), "quiet");
+    }
+
+    #[test]
+    fn the_time_of_the_watch_does_not_make_a_state_too_old() {
+        let timelines = Timelines::of(vec![cluster(1, [10, 20], &[])], None);
+        let age_max = Some(60 * SECOND);
+        let restore = AutomaticRestore { takes_over: true, age_max, ..Default::default() };
+        let mut watch = Watch::default();
+        assert!(watch.decide(&restore, &timelines, 210).is_err());
+        let first = watch.decide(&restore, &timelines, 30).unwrap();
+        watch.observe(first.clone(), SECOND, SECOND);
+        assert_eq!(watch.decide(&restore, &timelines, 210).unwrap(), first);
+    }
+
+    #[test]
+    fn a_recent_writer_that_has_noted_no_heartbeat_is_watched_for_the_longest() {
+        let timelines = Timelines::of(vec![cluster(1, [10, 20], &[])], None);
+        let heartbeat_interval = 2 * SECOND;
+        let restore =
+            AutomaticRestore { takes_over: true, heartbeat_interval, ..Default::default() };
+        let watch_time = |now| restore.decide(&timelines, now).unwrap().watch_time;
+        assert_eq!([30, 10_000].map(watch_time), [180 * SECOND, 6 * SECOND]);
     }
 
     #[test]

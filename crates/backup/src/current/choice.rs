@@ -115,7 +115,7 @@ impl Timelines {
                 None => "name one with --backup-cluster".to_owned(),
                 Some(_) if ignorable.is_empty() => "choose a timeline".to_owned(),
                 Some(_) => format!(
-                    "{}set --restore-ignore {}",
+                    "{}set --restore-ignore {} if you can do without the writes there",
                     // The record does not override a flag that names an unrelated timeline.
                     if flags.named.is_some() { "change or remove --backup-cluster, " } else { "" },
                     [&flags.ignored[..], &ignorable].concat().join(",")
@@ -200,7 +200,10 @@ impl Timelines {
         let Some(flag) = flags.named.as_deref().map(flag_fingerprint) else { return false };
         let has_noted_rival = |timeline: &Timeline| {
             let has = |older| timeline.notes().contains(&Note::Flag { flag, older });
-            !has(None) || has(Some(rival.id))
+            // A stranger that was known stays known after its own restores.
+            let is_stranger = !self.is_relative(rival, chosen);
+            let mut known_as = self.ancestry(rival.id).filter(|id| *id == rival.id || is_stranger);
+            !has(None) || known_as.any(|id| has(Some(id)))
         };
         let is_branch = |of: &Timeline| self.has_branched_off(rival, of);
         let mut named = self.all().iter().filter(|it| flags.names(it.id));
@@ -312,6 +315,55 @@ pub(super) mod tests {
         assert_eq!(with(&[], &[flag("4", None)]), "2-7");
         assert!(with(&[flag("2", None)], &[]).contains("set --restore-ignore 4-7"));
         assert!(with(&[], &[flag("2", Some(2)), flag("2", None)]).contains("ambiguous"));
+    }
+
+    #[test]
+    fn a_standing_flag_passes_over_the_successor_of_a_known_stranger_but_not_of_a_relative() {
+        let with_child_of = |parent| {
+            let notes = [from(1, 10), flag("2", Some(1)), flag("2", Some(4)), flag("2", None)];
+            let timelines = [
+                cluster(1, [10, 20], &[]),
+                cluster(2, [30, 40], &notes),
+                cluster(4, [50, 60], &[]),
+                cluster(5, [70, 80], &[from(parent, 10)]),
+            ];
+            automatic(&after_restore(&timelines), Some("2"), &[])
+        };
+        assert_eq!(with_child_of(4), "2-7");
+        assert!(with_child_of(1).contains("ambiguous"));
+    }
+
+    #[test]
+    fn the_restore_of_a_test_copy_does_not_lead_the_flag_of_production_to_its_data() {
+        let mut timelines = vec![cluster(1, [10, 20], &[]), cluster(2, [30, 40], &[from(1, 10)])];
+        let mut record = Timelines::of(timelines[..1].to_vec(), None).record().unwrap();
+        for (source, restored) in [(2, 3), (3, 4)] {
+            let current = Current { cluster: ClusterId(restored), ..Current::default() };
+            record = Timelines::of(timelines.clone(), Some(record))
+                .record_for(current, Some(id(source)));
+            timelines.push(cluster(restored, [20 * restored, 25 * restored], &[from(source, 40)]));
+            let location = Timelines::of(timelines.clone(), Some(record.clone()));
+            assert!(automatic(&location, Some("1"), &[]).contains("a restore would take 1-7"));
+            assert_eq!(automatic(&location, Some("2"), &[]), format!("{restored}-7"));
+        }
+    }
+
+    #[test]
+    fn a_corrected_choice_of_the_current_timeline_leaves_the_earlier_times_with_the_parent() {
+        for notes in [vec![from(1, 10)], Vec::new()] {
+            let timelines = [
+                cluster(1, [10, 20], &[]),
+                cluster(2, [30, 40], &[from(1, 10)]),
+                cluster(3, [12, 25], &notes),
+            ];
+            let mut location = after_restore(&timelines);
+            for chosen in [id(3), id(2)] {
+                let record = location.record_for(Current::of(chosen), Some(chosen));
+                location = Timelines::of(timelines.to_vec(), Some(record));
+            }
+            let (found, ..) = location.find(&Choice::Current, Target::Time(15), 1000).unwrap();
+            assert_eq!(found.id, id(1), "{notes:?}");
+        }
     }
 
     #[test]

@@ -2,7 +2,6 @@
 
 use super::timelines::Timelines;
 use crate::name::TimelineId;
-use crate::note::Note;
 use crate::timeline::Timeline;
 
 /// A conflict between a cluster's own timeline and the others in its location.
@@ -49,17 +48,6 @@ impl Timelines {
             record_error: None,
         })
     }
-
-    /// True if two timelines are of one deployment. A cluster that has begun anew on empty disks has no parent, and with
-    /// autopilot it has a new id. But it has the same first member and token.
-    fn is_relative(&self, one: &Timeline, other: &Timeline) -> bool {
-        let is_common =
-            |note: &Note| matches!(note, Note::Members(_)) && other.notes().contains(note);
-        one.id.cluster == other.id.cluster
-            || self.descends_from(one.id, other.id)
-            || self.descends_from(other.id, one.id)
-            || one.notes().iter().any(is_common)
-    }
 }
 
 /// False only if `own` has continued `other` after the last write that `other` has saved.
@@ -76,6 +64,7 @@ mod tests {
     use super::*;
     use crate::current::Current;
     use crate::current::timelines::tests::{cluster, from, id};
+    use crate::note::Note;
 
     /// The conflict of cluster 2, while cluster 1 is current.
     fn beside_current(notes: &[Note]) -> Conflict {

@@ -40,4 +40,5 @@ pub use self::choice::{Choice, Chosen, RestoreFlags};
 pub use self::conflict::Conflict;
 pub(crate) use self::record::Start;
 pub use self::record::{Current, Record};
+pub(crate) use self::stored::Stored;
 pub use self::timelines::Timelines;

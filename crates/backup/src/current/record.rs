@@ -60,6 +60,11 @@ impl Current {
 }
 
 impl Record {
+    /// True if the record speaks of a timeline with this name, which may have been deleted since.
+    pub(crate) fn mentions(&self, id: TimelineId) -> bool {
+        self.ends.contains_key(&id) || self.predecessors.contains(&id)
+    }
+
     /// True if a timeline is in the record, and has not grown since.
     pub fn has_ended(&self, timeline: &Timeline) -> bool {
         let ended = self.ends.get(&timeline.id).filter(|_| timeline.listing_error.is_none());

@@ -60,14 +60,42 @@ impl Timelines {
     pub fn record_for(&self, current: Current, source: Option<TimelineId>) -> Record {
         let is_other =
             |id: &TimelineId| Some(id.history) != current.history || id.cluster != current.cluster;
-        let mut predecessors = source.map_or_else(Vec::new, |it| self.replaced_with(it));
+        let mut predecessors = match source {
+            None => Vec::new(),
+            Some(source) if source.cluster == current.cluster => self.replaced_by_command(source),
+            Some(source) => self.replaced_by_restore(source),
+        };
         predecessors.retain(is_other);
         predecessors.truncate(PREDECESSORS_MAX);
         let others = self.all().iter().filter(|it| is_other(&it.id));
         Record { current, predecessors, ends: others.map(|it| (it.id, it.extent())).collect() }
     }
 
-    /// The timelines that a successor of `source` replaces, the newest first. Clusters that merely share the location
+    /// A restore continues the succession only if it reads a cluster of that succession. A test copy that restores itself
+    /// replaces its own timeline, and not the production that it was once copied from.
+    fn replaced_by_restore(&self, source: TimelineId) -> Vec<TimelineId> {
+        let has_source = |ids: &[TimelineId]| ids.iter().any(|id| id.cluster == source.cluster);
+        match self.record_preferring(&has_source).is_ok_and(|it| has_source(&it.succession(self))) {
+            true => self.replaced_with(source),
+            false => vec![source],
+        }
+    }
+
+    /// The operator's choice replaces its relatives and its ancestors. Those that were current after it come last, so that a
+    /// mistaken `set-current` does not hold the times before the chosen timeline once it is corrected.
+    fn replaced_by_command(&self, chosen: TimelineId) -> Vec<TimelineId> {
+        let mut replaced = self.replaced_with(chosen);
+        let place = replaced.iter().position(|id| *id == chosen).unwrap_or(0);
+        let later: Vec<TimelineId> = replaced.drain(..place).collect();
+        for id in self.ancestry(chosen).chain(later) {
+            if !replaced.contains(&id) {
+                replaced.push(id);
+            }
+        }
+        replaced
+    }
+
+    /// The timelines that a successor of `source` may replace, the newest first. Clusters that merely share the location
     /// never replace each other, so that `--backup-cluster` cannot lead from the data of one to that of another.
     pub(crate) fn replaced_with(&self, source: TimelineId) -> Vec<TimelineId> {
         let is_related = |ids: &[TimelineId]| {

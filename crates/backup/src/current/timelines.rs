@@ -1,10 +1,11 @@
 //! All timelines of a location, as they were listed, and their family tree.
 
-use super::record::Record;
+use super::record::{Current, Record};
 use super::stored::Stored;
 use crate::error::Error;
 use crate::location::Location;
 use crate::name::{Object, TimelineId};
+use crate::note::Note;
 use crate::timeline::Timeline;
 
 /// The timelines of a location, and its record.
@@ -76,8 +77,14 @@ impl Timelines {
     pub fn replace_record(&self, location: &Location, record: &Record) -> Result<(), Error> {
         self.stored.replace(location, record)?;
         let stored = Stored::read(location)?;
+        // A restored cluster may have added its history to the record meanwhile.
+        let is_same = |read: &Record| {
+            let Current { cluster, history, .. } = record.current;
+            read.current.cluster == cluster
+                && history.is_none_or(|_| read.current.history == history)
+        };
         match stored.record().map_err(Error::Request)? {
-            Some(read) if read.current.cluster == record.current.cluster => Ok(()),
+            Some(read) if is_same(read) => Ok(()),
             _ => Err(Error::Request("another timeline was made current meanwhile".to_owned())),
         }
     }
@@ -97,8 +104,23 @@ impl Timelines {
 
     /// True if `id` is `ancestor`, or a child of it in any generation.
     pub fn descends_from(&self, id: TimelineId, ancestor: TimelineId) -> bool {
-        let ancestors = std::iter::successors(Some(id), |id| self.get(*id)?.parent());
-        ancestors.take(self.timelines.len() + 1).any(|id| id == ancestor)
+        self.ancestry(id).any(|id| id == ancestor)
+    }
+
+    /// A timeline, its parent, and so on. The last one need not be in the location.
+    pub(super) fn ancestry(&self, id: TimelineId) -> impl Iterator<Item = TimelineId> {
+        let ancestry = std::iter::successors(Some(id), |id| self.get(*id)?.parent());
+        ancestry.take(self.timelines.len() + 1)
+    }
+
+    /// True if two timelines are of one deployment. A cluster that has begun anew on empty disks has no parent, and with
+    /// autopilot it has a new id. But it has the same first member and token.
+    pub(super) fn is_relative(&self, one: &Timeline, other: &Timeline) -> bool {
+        let is_common =
+            |note: &Note| matches!(note, Note::Members(_)) && other.notes().contains(note);
+        one.id.cluster == other.id.cluster
+            || self.ancestry(one.id).any(|ancestor| self.descends_from(other.id, ancestor))
+            || one.notes().iter().any(is_common)
     }
 
     /// True if a timeline is `earlier`, or continues it. Before version 0.5.0 a forced cluster named no parent, so a later
@@ -148,9 +170,7 @@ pub(crate) mod tests {
     use kvorum_types::ClusterId;
 
     use super::*;
-    use crate::current::Current;
     use crate::name::tests::{changes, full};
-    use crate::note::Note;
 
     pub(crate) fn id(cluster: u64) -> TimelineId {
         TimelineId { cluster: ClusterId(cluster), history: 7 }

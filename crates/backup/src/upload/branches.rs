@@ -8,7 +8,9 @@ use kvorum_machine::{Leadership, Pin, RestoredFrom};
 use kvorum_mvcc::Read as _;
 
 use super::source::{Event, UploadOptions};
+use crate::current::Stored;
 use crate::error::Error;
+use crate::location::Location;
 use crate::name::{Object, Point, TimelineId};
 use crate::note::Note;
 use crate::plan::is_past;
@@ -76,25 +78,31 @@ impl Branches {
     }
 
     /// A timeline for a cluster that has diverged from all. It does not become current: the original may run, or come back.
-    pub(super) fn begin(&self) -> Timeline {
+    ///
+    /// It never takes the name of a deleted timeline, whose recorded end would hide it from restores.
+    pub(super) fn begin(&self, location: &Location) -> Result<Timeline, Error> {
+        let stored = Stored::read(location)?;
+        let record = stored.record().ok().flatten();
         let last = self.timelines.first().map_or(self.first, |timeline| timeline.id);
         tracing::warn!(
             folder = %last,
             "the backups hold changes that this cluster lacks, as after reverted disks or beside a clone: continuing in a \
              new timeline; run `kvorumctl doctor`"
         );
-        Timeline::new(
-            TimelineId { history: last.history.wrapping_add(1), ..last },
-            Vec::new(),
-            Vec::new(),
-        )
+        let mut id = TimelineId { history: last.history.wrapping_add(1), ..last };
+        while record.is_some_and(|record| record.mentions(id)) {
+            id.history = id.history.wrapping_add(1);
+        }
+        Ok(Timeline::new(id, Vec::new(), Vec::new()))
     }
 
     /// The state from which a timeline was restored. For a branch, that is the beginning of the one before it.
     pub(super) fn origin_of(&self, id: TimelineId) -> Option<RestoredFrom> {
+        let number = |id: TimelineId| id.history.wrapping_sub(self.first.history);
+        let before = self.timelines.iter().map(|it| it.id).find(|it| number(*it) < number(id));
         match id == self.first {
             true => self.origin,
-            false => Some(TimelineId { history: id.history.wrapping_sub(1), ..id }.at(0)),
+            false => Some(before.unwrap_or(self.first).at(0)),
         }
     }
 }

@@ -22,5 +22,6 @@ mod uploader;
 
 pub use self::branches::list_without_leader;
 pub use self::job::{Done, Job};
+pub(crate) use self::source::HEARTBEAT_TIME_MAX;
 pub use self::source::{Event, Saved, Source, UploadOptions, heartbeat_interval};
 pub use self::uploader::Uploader;

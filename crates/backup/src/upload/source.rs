@@ -18,7 +18,7 @@ use crate::timeline::Timeline;
 
 /// The number of intervals between two notes that the cluster has its state, and the time to which that is cut.
 const HEARTBEAT_INTERVALS: u32 = 12;
-const HEARTBEAT_TIME_MAX: Duration = Duration::from_secs(60);
+pub(crate) const HEARTBEAT_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// The number of intervals between two listings, and the time to which that is cut.
 const LISTING_INTERVALS: u32 = 60;
