@@ -19,6 +19,8 @@ use crate::member::leftovers;
 use crate::member::restore::RestoreError;
 use crate::storage::permissions::give_to_owner_of;
 
+type LastStep = Box<dyn FnOnce() -> io::Result<()> + Send + Sync>;
+
 /// The directories of an unfinished restore.
 pub(crate) struct Staging {
     pub(crate) member_dir: PathBuf,
@@ -26,6 +28,8 @@ pub(crate) struct Staging {
     wal_dir: PathBuf,
     /// The directories that this restore has created, the innermost first. A refused restore leaves none behind.
     created: Vec<PathBuf>,
+    /// Runs once the member's files are complete. The member may start only if it succeeds.
+    last_step: Option<LastStep>,
     /// Keeps a second restore out of the data directory.
     _lock: File,
     _member_locks: Vec<Box<dyn DiskLock>>,
@@ -51,12 +55,21 @@ impl Staging {
         Staging::create(&dirs, member_locks.map_err(unwritable)?).map_err(unwritable)
     }
 
+    /// Adds a step that must not happen if the restore fails, and without which the member must not start.
+    pub(crate) fn end_with(
+        &mut self,
+        step: impl FnOnce() -> io::Result<()> + Send + Sync + 'static,
+    ) {
+        self.last_step = Some(Box::new(step));
+    }
+
     /// Writes the member, and lets it start. Durable on return.
     pub(crate) fn finish(
-        self,
+        mut self,
         state: &dyn InitialState,
         bootstrap: Bootstrap,
     ) -> Result<(), RestoreError> {
+        let last_step = self.last_step.take();
         let Staging { data_dir, member_dir, wal_dir, .. } = &self;
         let disk = Arc::new(RealDisk::new());
         bootstrap_member(disk.clone(), member_dir, wal_dir, Default::default(), state, bootstrap)
@@ -65,7 +78,8 @@ impl Staging {
             // Root may lack the right to do so, on NFS for example. The start then names the files.
             let _ = give_to_owner_of(dir, written);
         }
-        let renamed = disk.rename(member_dir, &data_dir.join(MEMBER));
+        let stepped = last_step.map_or(Ok(()), |step| step());
+        let renamed = stepped.and_then(|()| disk.rename(member_dir, &data_dir.join(MEMBER)));
         renamed.map_err(|error| RestoreError::Io(data_dir.clone(), error))
     }
 
@@ -92,6 +106,7 @@ impl Staging {
             member_dir,
             wal_dir,
             created,
+            last_step: None,
             _lock: lock,
             _member_locks: member_locks,
         })

@@ -1,12 +1,12 @@
 //! The commands that read a state from a backup location: `kvorum snapshot restore|dump|drill`.
 
+use std::io;
 use std::sync::Arc;
 
 use kvorum_backup::{
-    Current, Error, Fetched, Location, Point, Target, TimelineId, Timelines, fetch, fetch_span,
+    Current, Fetched, Location, Point, Target, TimelineId, Timelines, fetch, fetch_span,
 };
 use kvorum_machine::InitialState;
-use kvorum_types::ClusterId;
 
 use super::new_cluster::{local_time, restored};
 use super::opened::Opened;
@@ -40,7 +40,8 @@ impl Opened {
                 "Warning: cluster {id} has replaced the named one, and has backups until {end}"
             ),
             None => errln!(
-                "Warning: cluster {current} has replaced {}, and has no backups here",
+                "Warning: cluster {current} has replaced {}, and has no backups here; that is expected if you are \
+                 restoring one more of its members",
                 chosen.id
             ),
         }
@@ -54,7 +55,7 @@ pub(crate) fn restore(
 ) -> Result<(), Failure> {
     settings.member.check_bootstrap()?;
     let opened = Opened::of(command)?;
-    let staging = Staging::begin(settings)?;
+    let mut staging = Staging::begin(settings)?;
     let cluster_of =
         |timeline, point| restored(settings, &marks(settings, timeline, point)).cluster;
     let timelines = opened.timelines()?;
@@ -77,11 +78,10 @@ pub(crate) fn restore(
             false => progress.say(&format!("Warning: {error}")),
         }
     }
-    // No member may start without its record. If the rest fails, a later restore takes the state that this one has chosen.
     if command.state.is_heir {
-        let recorded =
-            record_heir(&opened.location, &state, cluster, joined, settings.bump_revision);
-        recorded.map_err(|error| format!("--as-heir cannot write its record: {error}"))?;
+        let current =
+            joined.map_or_else(|| state.successor(cluster, settings.bump_revision), Current::of);
+        staging.end_with(record_heir(opened.location.clone(), &state, current));
     }
     let marks = marks(settings, state.timeline(), state.point());
     let described =
@@ -103,20 +103,24 @@ pub(crate) fn restore(
     Ok(())
 }
 
-/// Makes the restored cluster current, unless the restore of another of its members has. `joined` is its timeline, if it has one.
+/// The step that makes the restored cluster current, unless the restore of another of its members has done that.
 fn record_heir(
-    location: &Location,
+    location: Location,
     state: &Fetched,
-    cluster: ClusterId,
-    joined: Option<TimelineId>,
-    bump: u64,
-) -> Result<(), Error> {
-    let listing = state.listing();
-    if listing.record().is_ok_and(|record| record.current.cluster == cluster) {
-        return Ok(());
+    current: Current,
+) -> impl FnOnce() -> io::Result<()> + use<> {
+    let listing = state.listing().clone();
+    let source = state.timeline();
+    move || {
+        if listing.record().is_ok_and(|record| record.current.cluster == current.cluster) {
+            return Ok(());
+        }
+        let recorded =
+            listing.replace_record(&location, &listing.record_for(current, Some(source)));
+        recorded.map_err(|error| {
+            io::Error::other(format!("--as-heir cannot write its record: {error}"))
+        })
     }
-    let current = joined.map_or_else(|| state.successor(cluster, bump), Current::of);
-    listing.replace_record(location, &listing.record_for(current, Some(state.timeline())))
 }
 
 pub(crate) fn source(command: &LocationCommand) -> Result<Source, Failure> {
@@ -136,14 +140,16 @@ pub(crate) fn each_state(
     let opened = Opened::of(command)?;
     opened.warn_unless_current(&opened.timelines()?)?;
     let mut take = |state: Fetched| take(describe(&state), Source::Kvorum(Box::new(state)));
-    if opened.selection.target != Target::Newest {
+    let timelines = opened.timelines()?;
+    let chosen = timelines.choose(&opened.selection.timeline).map_err(opened.failed())?;
+    // A current timeline without backups stands for one state of its parent.
+    if opened.selection.target != Target::Newest || chosen.newest != Target::Newest {
         let progress = new_progress();
         let state = opened.fetch(&progress)?;
         progress.finish();
         return take(state);
     }
-    let timelines = opened.timelines()?;
-    let id = timelines.choose(&opened.selection.timeline).map_err(opened.failed())?.timeline.id;
+    let id = chosen.timeline.id;
     let spans = || Timelines::read(&opened.location)?.named(&id.to_string())?.covering_spans();
     for listed in spans().map_err(opened.failed())? {
         // The uploader has merged and deleted meanwhile.

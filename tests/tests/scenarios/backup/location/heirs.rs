@@ -143,6 +143,21 @@ async fn an_heir_that_is_lost_before_its_first_backup_is_restored_from_its_paren
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_restore_as_heir_that_fails_leaves_the_current_timeline_as_it_is() {
+    let folder = Folder::new();
+    run(&folder, "old", None).await;
+    let names = || {
+        let top = folder.objects("full")[0].ancestors().nth(2).unwrap().read_dir().unwrap();
+        std::collections::BTreeSet::from_iter(top.map(|entry| entry.unwrap().file_name()))
+    };
+    let before = names();
+    let bump = format!("--bump-revision={}", i64::MAX - 1);
+    let refusal = folder.refusal(&["--as-heir", &bump, "--mark-compacted"]);
+    assert!(refusal.contains("raises revision"), "{refusal}");
+    assert_eq!(names(), before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_automatic_restore_waits_beside_a_copy_and_the_flag_that_it_advises_works() {
     let folder = Folder::new();
     run(&folder, "production", None).await;
