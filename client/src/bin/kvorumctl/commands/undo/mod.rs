@@ -3,7 +3,7 @@
 //! The earlier and the present keys are walked side by side. Each write is a transaction of its own, which holds only if its
 //! key is as it was seen. A key that has its earlier value needs no write, so an interrupted undo is simply repeated.
 //!
-//! The deletes go first, in a walk of their own, because the earlier keys may fit a quota only without the newer ones.
+//! The deletes go first, because the earlier keys may fit a quota only without the newer ones.
 
 mod listing;
 mod source;
@@ -20,7 +20,7 @@ use kvorum_client::api::etcdserverpb::RangeRequest;
 use kvorum_client::{Client, Error, prefix_request, times};
 
 use self::listing::{Listing, When};
-use self::step::{Options, Outcome, Step};
+use self::step::{Options, Outcome};
 use self::walk::{Walk, Walked};
 use super::{bytes, output};
 use crate::failure::{Failure, Result};
@@ -60,14 +60,13 @@ pub async fn run(matches: &ArgMatches) -> Result {
     let when = when(matches.text("to"))?;
     let Session { client, printer, .. } = Session::open(matches).await?;
     let from = matches.text("from");
-    let list_earlier = async |when| match from {
-        "" => Listing::of_history(&client, bytes(prefix.clone()), when).await,
+    let earlier = match from {
+        "" => Listing::of_history(&client, bytes(prefix.clone()), when).await?,
         source => {
             let cluster = source::own_cluster(&client, source).await?;
-            Listing::of_backup(source, &cluster, &prefix, when, matches)
+            Listing::of_backup(source, &cluster, &prefix, when, matches)?
         }
     };
-    let mut earlier = list_earlier(when).await?;
     let warning = source::warning_about(&client, from).await?;
     warning.iter().for_each(|warning| errln!("{warning}"));
     if let When::Time(time) = when {
@@ -84,20 +83,13 @@ pub async fn run(matches: &ArgMatches) -> Result {
     }
     // A compaction of the present revision takes the older one of `--unchanged-since` too.
     let advice = if options.unchanged_since.is_some() { REPEAT_PREVIEW } else { REPEAT };
-    let list_present = || Listing::of_present(&client, bytes(prefix.clone()), advice);
-    let mut present = list_present().await?;
+    let present = Listing::of_present(&client, bytes(prefix.clone()), advice).await?;
     let to = earlier.revision;
     let at = present.revision;
     // A location may take a time from an earlier cluster, whose revisions mean other states.
     let fixed = if from.is_empty() { When::Revision(to) } else { when };
     let mut walk = Walk::new(&client, printer, options);
-    let deletes_first = options.writes && options.deletes_newer;
-    if deletes_first {
-        walk.run(earlier, present, Step::is_newer).await?;
-        earlier = list_earlier(fixed).await?;
-        present = list_present().await?;
-    }
-    walk.run(earlier, present, |step| !(deletes_first && step.is_newer())).await?;
+    walk.run(earlier, present).await?;
     let Walked { counts, first_refusal, output_error } = walk.finish().await?;
     if let Some(error) = output_error {
         return Err(error.into());

@@ -19,7 +19,8 @@ use crate::output::Printer;
 /// The number of writes in flight.
 const WRITES_MAX: usize = 32;
 
-/// The most bytes of refused keys and values that are kept for a second try. Later refusals are reported at once.
+/// The most bytes of keys and values that wait for the deletes, and of refused ones that wait for a second try. Further steps are
+/// taken, or reported, at once.
 const POSTPONED_BYTES_MAX: usize = 64 << 20;
 
 /// The steps of one undo.
@@ -57,16 +58,35 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// Walks both listings to their ends, and takes the steps that `is_due` selects.
-    pub async fn run(
+    /// Walks both listings to their ends. With deletes, the other steps wait in memory until those are done.
+    ///
+    /// The waiting steps are taken even if the walk fails: after a compaction, nothing else has their values.
+    pub async fn run(&mut self, earlier: Listing, present: Listing) -> Result {
+        let mut waiting = Vec::new();
+        let walked = self.walk(earlier, present, &mut waiting).await;
+        while !waiting.is_empty() {
+            self.take_steps(waiting.drain(..waiting.len().min(WRITES_MAX)).collect()).await?;
+        }
+        walked
+    }
+
+    async fn walk(
         &mut self,
         mut earlier: Listing,
         mut present: Listing,
-        is_due: impl Fn(&Step) -> bool,
+        waiting: &mut Vec<Step>,
     ) -> Result {
+        let deletes_first = self.options.writes && self.options.deletes_newer;
+        let mut waiting_bytes = 0;
         let mut steps = Vec::new();
         while let Some((was, is)) = listing::next_pair(&mut earlier, &mut present).await? {
-            steps.extend(Step::between(was, is).filter(&is_due));
+            let Some(step) = Step::between(was, is) else { continue };
+            if deletes_first && !step.is_newer() && waiting_bytes < POSTPONED_BYTES_MAX {
+                waiting_bytes += step.bytes();
+                waiting.push(step);
+                continue;
+            }
+            steps.push(step);
             // All of them end before the next page is read, so none waits unpolled for its deadline.
             if steps.len() == WRITES_MAX {
                 self.take_steps(std::mem::take(&mut steps)).await?;
