@@ -69,7 +69,7 @@ pub fn wait<T>(future: impl Future<Output = T>) -> T {
         if let Poll::Ready(output) = future.as_mut().poll(&mut Context::from_waker(&waker)) {
             return output;
         }
-        with_link(|link| link.returned.send(Baton::take())).expect("the task is in its turn");
+        with_link(|link| link.returned.send(Baton::take()).expect("the task is in its turn"));
         await_turn();
     }
 }

@@ -44,6 +44,11 @@ const SIGNS: &[&str] = &[
     "remedy: start",
     "remedy: connect",
     "remedy: replace",
+    "backups: claim restored",
+    "backups: clone started",
+    "backups: restore interrupted",
+    "backups: current timeline set",
+    "backups: taken over",
 ];
 
 fn run(plan: &Plan) -> Outcome {

@@ -32,7 +32,8 @@ pub(super) struct Claim {
 impl World {
     /// True if the member on a machine runs on a copy of another member's disk.
     pub(super) fn is_copy(&self, id: MachineId) -> bool {
-        self.state().split_at.is_some() || self.node_is(id, |node| node.is_apart)
+        let is_successor = self.state().backups.predecessor.is_some();
+        (self.shared.parent.is_some() && !is_successor) || self.node_is(id, |node| node.is_apart)
     }
 
     /// Records a claim of a member whose state has this `history`.

@@ -131,7 +131,7 @@ impl World {
 
     async fn interrupt_restores(&self, deadline: u64) {
         for interrupted in 0..self.random(INTERRUPTED_MAX + 1) {
-            let is_due = || self.state().backups.restore_count > interrupted || self.has_voters();
+            let is_due = || self.state().backups.restore_count > interrupted || self.has_majority();
             while self.now() < deadline && !is_due() {
                 self.sleep(LOOK).await;
             }
@@ -146,8 +146,8 @@ impl World {
     async fn interrupt_restore(&self) {
         let mut machines = self.machines();
         let kind = self.random(6);
-        // The loss of some disks is a loss of the quorum if the others need their votes. The loss of all is another disaster.
-        let is_wipe = kind == 0 || (kind <= 2 && !self.has_voters());
+        // Once a majority votes, the loss of some disks may be a loss of the quorum. The loss of all is another disaster.
+        let is_wipe = kind == 0 || (kind <= 2 && !self.has_majority());
         if kind > 0 {
             machines.retain(|_| self.random(2) == 0);
         }
@@ -169,9 +169,10 @@ impl World {
         }
     }
 
-    /// True if a restore has got as far as its takeover, after which the learners get their votes.
-    fn has_voters(&self) -> bool {
-        self.state().backups.takeover_count > 0
+    /// True if a leader has begun to give a majority its votes.
+    fn has_majority(&self) -> bool {
+        self.machines().into_iter().for_each(|id| self.see_log(id));
+        self.known_voters().iter().any(|voters| 2 * voters.len() > self.machines().len())
     }
 
     /// Waits until all members are one cluster, and take writes. False, and wrong, if they do not.

@@ -38,7 +38,7 @@ const START_SECONDS: u64 = 1_800_000_000;
 /// The longest time between two outages of the bucket, and the longest outage, in election timeouts.
 const OUTAGE_ELECTIONS_MAX: u64 = 20;
 
-/// What one world knows about its backups.
+/// The facts about the backups of one world.
 #[derive(Default)]
 pub(super) struct Backups {
     pub(super) bucket: Arc<Bucket>,
@@ -53,9 +53,8 @@ pub(super) struct Backups {
     pub(super) successor: Option<World>,
     /// The value of `--backup-cluster`.
     named_cluster: Option<ClusterId>,
-    /// The numbers of automatic restores that have begun, and that have tried to take the bucket over.
+    /// The number of automatic restores that have begun.
     restore_count: u64,
-    takeover_count: u64,
     /// True if the last look of an empty member has found the bucket ambiguous.
     is_ambiguous: bool,
 }

@@ -147,7 +147,6 @@ impl Restorer {
     fn take_over(&self, attempt: &Attempt) -> Result<(), TakeoverError> {
         let began_at = self.world.now();
         let expected = self.world.expected_claim();
-        self.world.state().backups.takeover_count += 1;
         match self.settings().take_over(
             &self.location,
             &attempt.takeover,

@@ -23,6 +23,10 @@ use crate::world::{SimMember, World};
 /// The longest time until a task sees a change.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
+/// The interval and the number of the looks with which the uploader of a forced member waits for the leadership.
+const FORCED_POLL_INTERVAL: Duration = Duration::from_micros(50);
+const FORCED_POLLS_MAX: u32 = 10_000;
+
 /// The number of election timeouts for which a confirmation is awaited.
 const CONFIRM_ELECTIONS_MAX: u32 = 2;
 
@@ -52,10 +56,11 @@ impl World {
             hold: Mutex::new(Hold::new(switch.interval)),
             history: AtomicU64::new(0),
         });
+        let named_cluster = self.state().backups.named_cluster.map(|id| id.to_string());
         let options = Arc::new(UploadOptions {
             source: uploads.clone(),
             members_fingerprint: 1,
-            named_cluster: self.state().backups.named_cluster.map(|id| id.to_string()),
+            named_cluster,
             location: Arc::new(self.bucket_from(id)),
             recipients: Recipients::default(),
             interval: switch.interval,
@@ -63,12 +68,19 @@ impl World {
         });
         drop(SimRuntime::spawn(uploads.clone().hold_changes()));
         drop(SimRuntime::spawn(uploads.test_bucket(options.clone())));
-        drop(SimRuntime::spawn(upload(options)));
+        let is_forced = self.node_is(id, |node| node.is_forced);
+        drop(SimRuntime::spawn(upload(options, is_forced)));
     }
 }
 
 /// Takes the uploader's steps, and runs one job beside them.
-async fn upload(options: Arc<UploadOptions>) {
+async fn upload(options: Arc<UploadOptions>, is_forced: bool) {
+    // A forced member leads for a moment before it has applied the force. On a busy machine, a step may fall into that moment.
+    for _ in
+        (0..FORCED_POLLS_MAX).take_while(|_| is_forced && options.source.generation().is_none())
+    {
+        SimRuntime::sleep(FORCED_POLL_INTERVAL).await;
+    }
     let mut uploader = Uploader::new(options.clone());
     let mut running: Option<oneshot::Receiver<_>> = None;
     let mut generation = None;
