@@ -423,7 +423,7 @@ mod tests {
                 put(&disk, &path, "");
             }
             directory.discard_restore().unwrap();
-            assert_eq!(disk.list(&member_dir).unwrap(), ["id", "notes"]);
+            assert_eq!(disk.list(&member_dir).unwrap(), ["notes"]);
             assert!(disk.exists(&wal_dir.join("notes")).unwrap());
             assert_eq!(disk.list(&wal_dir).unwrap().len() > 1, log_stays);
         }

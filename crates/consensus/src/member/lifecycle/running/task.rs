@@ -80,6 +80,10 @@ impl<E: Environment> Lifecycle<E> {
 
     /// Records the state in which the member exits, and returns the error for its program.
     async fn exit(&self, exit: Exit) -> FatalError {
+        if self.pilot.holds_only_attempt() && !matches!(exit, Exit::AttemptLost) {
+            // An empty peer that was called must learn this member's URL. Only there can it see that the data is gone.
+            self.pilot.ask_about_attempt().await;
+        }
         match exit {
             // Whatever ends a member of a restore that has not served, its data is worthless, and would block the next restore.
             _ if self.pilot.holds_only_attempt() => self.give_attempt_up().await,

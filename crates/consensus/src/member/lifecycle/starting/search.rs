@@ -129,6 +129,8 @@ impl<'a, H: Host> Searcher<'a, H> {
             if let Ok(Some(outcome)) = &reply {
                 leader_urls = self.adapt_request::<R>(outcome)?;
             }
+            // The reply may show that a member has lost its data. Its last call must not bring it back without its URL.
+            self.lobby.drop_unnamed_calls(|id| self.facts.with_data.urls.contains_key(&id));
             self.facts.record(&url, reply);
             asking.push(ask(url.clone(), self.request(), pause));
             last_url = url;
