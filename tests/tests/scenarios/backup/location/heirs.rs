@@ -151,7 +151,7 @@ async fn a_restore_as_heir_that_fails_leaves_the_current_timeline_as_it_is() {
         std::collections::BTreeSet::from_iter(top.map(|entry| entry.unwrap().file_name()))
     };
     let before = names();
-    let bump = format!("--bump-revision={}", i64::MAX - 1);
+    let bump = format!("--bump-revision={}", i64::MAX / 2);
     let refusal = folder.refusal(&["--as-heir", &bump, "--mark-compacted"]);
     assert!(refusal.contains("raises revision"), "{refusal}");
     assert_eq!(names(), before);
