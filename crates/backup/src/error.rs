@@ -59,7 +59,7 @@ pub enum Error {
          set-current URL --backup-cluster ID`"
     )]
     Ambiguous {
-        /// The fact that puts the choice in doubt.
+        /// The fact that makes the choice ambiguous.
         fact: String,
         /// The flag that decides.
         advice: String,

@@ -81,7 +81,7 @@ pub(crate) fn restore(
     if command.state.is_heir {
         let current =
             joined.map_or_else(|| state.successor(cluster, settings.bump_revision), Current::of);
-        staging.end_with(record_heir(opened.location.clone(), &state, current));
+        staging.end_with(record_as_current(opened.location.clone(), &state, current));
     }
     let marks = marks(settings, state.timeline(), state.point());
     let described =
@@ -104,7 +104,7 @@ pub(crate) fn restore(
 }
 
 /// The step that makes the restored cluster current, unless the restore of another of its members has done that.
-fn record_heir(
+fn record_as_current(
     location: Location,
     state: &Fetched,
     current: Current,

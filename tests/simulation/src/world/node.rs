@@ -24,7 +24,7 @@ use crate::runtime::{GroupId, scheduler};
 use crate::workload::connection::{ClientWorld, MemberConnection};
 
 /// The capacity of a healthy disk. A smaller one means that a fault filled the disk.
-pub(super) const ROOM: u64 = 1 << 40;
+pub(super) const LARGE_DISK_BYTES: u64 = 1 << 40;
 
 /// A machine.
 pub(super) struct Node {
@@ -256,7 +256,8 @@ impl World {
         node.disk = node.disk.fork();
         // The fork has no planned faults, but a full disk stays full.
         let disk_bytes = node.disk_bytes();
-        node.may_fail = disk_bytes < ROOM && Some(disk_bytes) != self.profile().switches.disk_bytes;
+        node.may_fail =
+            disk_bytes < LARGE_DISK_BYTES && Some(disk_bytes) != self.profile().switches.disk_bytes;
         node.is_up = false;
         node.lobby = None;
         let (group, member, connection) = (node.group, node.member.take(), node.connection.take());

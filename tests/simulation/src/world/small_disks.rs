@@ -11,7 +11,7 @@ use kvorum_disk::Disk;
 use openraft_rt::AsyncRuntime;
 
 use super::disk_layout::DATA_DIR;
-use super::node::{Node, ROOM};
+use super::node::{LARGE_DISK_BYTES, Node};
 use super::{SimMember, World};
 use crate::machine_id::MachineId;
 use crate::runtime::SimRuntime;
@@ -19,7 +19,7 @@ use crate::workload::connection::ClientWorld;
 
 impl Node {
     pub(super) fn disk_bytes(&self) -> u64 {
-        self.disk.total_bytes(Path::new("/data")).unwrap_or(ROOM)
+        self.disk.total_bytes(Path::new("/data")).unwrap_or(LARGE_DISK_BYTES)
     }
 }
 
@@ -31,7 +31,8 @@ impl World {
 
     /// Gives a starting machine its small disk, unless a fault has given it another size.
     pub(super) fn shrink_disk(&self, node: &mut Node) {
-        let Some(bytes) = self.small_disk_bytes().filter(|_| node.disk_bytes() >= ROOM) else {
+        let Some(bytes) = self.small_disk_bytes().filter(|_| node.disk_bytes() >= LARGE_DISK_BYTES)
+        else {
             return;
         };
         // A disk that has grown beyond that during a fault stays large.

@@ -97,9 +97,11 @@ impl Restorer {
         let attempt = blocking(move || this.create(identity, decision, decided_at)).await?;
         let attempt = Arc::new(attempt);
         // The member keeps this function, so it must not keep the restorer that has the function.
-        let (world, id) = (self.world.clone(), self.id);
+        let world = self.world.clone();
+        let id = self.id;
         *self.takeover.lock() = Some(Arc::new(move || {
-            let (this, attempt) = (Restorer::new(&world, id), attempt.clone());
+            let this = Restorer::new(&world, id);
+            let attempt = attempt.clone();
             blocking(move || this.take_over(&attempt)).boxed()
         }));
         Ok(())

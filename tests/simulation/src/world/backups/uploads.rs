@@ -123,7 +123,8 @@ impl Uploads {
                 let claimed_at = self.world.state().backups.claimed_at;
                 let age = Duration::from_nanos(self.world.now() - claimed_at);
                 if reach.begin_round(age, options.interval, self.now()) {
-                    let (location, name) = (options.location.clone(), self.id.to_string());
+                    let location = options.location.clone();
+                    let name = self.id.to_string();
                     reach.record(blocking(move || location.check(&name)).await.is_ok(), self.now());
                 }
                 self.member.set_can_upload(reach.can_upload());

@@ -151,7 +151,8 @@ fn witness_records(location: &Path, cluster: u64) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_takeover_retires_the_witness_record_of_the_old_cluster_and_a_copy_does_not() {
-    let (folder, witness) = (Folder::new(), TempDir::new().unwrap());
+    let folder = Folder::new();
+    let witness = TempDir::new().unwrap();
     let flag = format!("--witness-url=file://{}", witness.path().display());
     let mut cluster = folder.restoring(2).flags([&flag, "--allow-empty-start"]).start().await;
     let old = cluster_id(&cluster, 0).await;

@@ -21,7 +21,7 @@ pub async fn own_cluster(client: &Client, location: &str) -> Result<String> {
 pub async fn warning_about(client: &Client, path: &str) -> Result<Option<String>> {
     const UNNAMED: &str = "does not say which cluster it is from";
     let read = File::open(path).map_err(Into::into).and_then(|mut it| SnapshotBase::read(&mut it));
-    let doubt = match read {
+    let reason = match read {
         Ok(backup) => match client.check_ancestry(&backup).await {
             Ok(answer) if answer.is_own => return Ok(None),
             Ok(answer) if answer.cluster_id == 0 => UNNAMED.to_owned(),
@@ -37,5 +37,5 @@ pub async fn warning_about(client: &Client, path: &str) -> Result<Option<String>
         Err(SnapshotBaseError::EtcdFormat) => UNNAMED.to_owned(),
         Err(_) => return Ok(None),
     };
-    Ok(Some(format!("Warning: {path} {doubt}: make sure that its keys belong here")))
+    Ok(Some(format!("Warning: {path} {reason}: make sure that its keys belong here")))
 }
