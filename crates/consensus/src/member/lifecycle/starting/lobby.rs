@@ -64,11 +64,6 @@ impl Lobby {
         }
     }
 
-    /// Drops the queued calls that name no URL, and are from members that the search knows already.
-    pub(super) fn drop_unnamed_calls(&self, is_known: impl Fn(MemberId) -> bool) {
-        self.state.lock().callers.retain(|id, url| url.is_some() || !is_known(*id));
-    }
-
     pub(super) fn take_callers(&self) -> Callers {
         std::mem::take(&mut self.state.lock().callers)
     }

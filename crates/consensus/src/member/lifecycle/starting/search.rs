@@ -129,8 +129,9 @@ impl<'a, H: Host> Searcher<'a, H> {
             if let Ok(Some(outcome)) = &reply {
                 leader_urls = self.adapt_request::<R>(outcome)?;
             }
-            // The reply may show that a member has lost its data. Its last call must not bring it back without its URL.
-            self.lobby.drop_unnamed_calls(|id| self.facts.with_data.urls.contains_key(&id));
+            // Calls and replies are recorded in the order of their arrival. Otherwise the last call of a member would make it
+            // count as having data again, after this reply has shown that it is empty now.
+            self.record_callers();
             self.facts.record(&url, reply);
             asking.push(ask(url.clone(), self.request(), pause));
             last_url = url;
@@ -178,11 +179,7 @@ impl<'a, H: Host> Searcher<'a, H> {
         if self.facts.elapsed >= self.watches_backups_at {
             self.facts.backup = BackupSource::NotWatched;
         }
-        for (id, url) in self.lobby.take_callers() {
-            // At its own URL this member would find itself empty, and forget the caller.
-            let url = url.filter(|url| !self.facts.own.peer_urls.contains(url));
-            self.facts.with_data.add(id, url.as_deref());
-        }
+        self.record_callers();
         if self.facts.with_data != self.saved_with_data && self.former.is_none() {
             self.directory.write_or_remove(&HOLDERS, &self.facts.with_data)?;
             self.saved_with_data = self.facts.with_data.clone();
@@ -192,6 +189,14 @@ impl<'a, H: Host> Searcher<'a, H> {
         }
         self.lobby.set(&self.request(), self.facts.offer(self.state, &self.flags));
         Ok(())
+    }
+
+    fn record_callers(&mut self) {
+        for (id, url) in self.lobby.take_callers() {
+            // At its own URL this member would find itself empty, and forget the caller.
+            let url = url.filter(|url| !self.facts.own.peer_urls.contains(url));
+            self.facts.with_data.add(id, url.as_deref());
+        }
     }
 
     async fn count_pods<R: Runtime>(&mut self) {
