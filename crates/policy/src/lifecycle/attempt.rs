@@ -60,6 +60,17 @@ pub enum AttemptPeer {
     MayContinue,
 }
 
+impl Part {
+    /// The step of a member that has to exit for any reason. Data without a write of a client is not worth keeping, for example
+    /// as `removed` or `outdated`. It would only block the next attempt, because no restore begins while a member has data.
+    pub(super) fn decide_at_exit(self) -> Action {
+        match self {
+            Part::Dispensable | Part::Indispensable { .. } => Action::Exit(Exit::AttemptLost),
+            Part::Majority => Action::Continue,
+        }
+    }
+}
+
 impl Attempt {
     pub(super) fn decide(&self) -> Action {
         let is_lost = match self.part {

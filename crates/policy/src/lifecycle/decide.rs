@@ -28,6 +28,7 @@ pub fn decide(state: &State, flags: &Flags, event: Event<'_>) -> Action {
         }
         Event::Attempt(attempt) if *state == State::Member => attempt.decide(),
         Event::Refusals(refusals) if is_first_start || is_restart => refusals.decide(flags),
+        Event::Exiting(part) if is_first_start || *state == State::Member => part.decide_at_exit(),
         _ => Action::Continue,
     }
 }

@@ -32,16 +32,12 @@ impl<E: Environment> Pilot<E> {
         }
     }
 
-    /// True if this member belongs to an attempt, and its log has no write of a client.
-    pub(crate) fn holds_only_attempt(&self) -> bool {
-        self.part_in_attempt(&Answers::new()) != Part::Majority
-    }
-
     pub(super) fn is_attempt_learner(&self) -> bool {
         self.part_in_attempt(&Answers::new()) == Part::Dispensable
     }
 
-    fn part_in_attempt(&self, answers: &Answers) -> Part {
+    /// [`Part::Majority`] if there is no attempt.
+    pub(crate) fn part_in_attempt(&self, answers: &Answers) -> Part {
         let newest = self.raft.membership();
         let configs = newest.membership().get_joint_config();
         let smallest_count = configs.iter().map(BTreeSet::len).min().unwrap_or(0);

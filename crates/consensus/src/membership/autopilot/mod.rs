@@ -16,7 +16,7 @@
 
 mod address;
 mod announcements;
-mod attempt;
+pub(crate) mod attempt;
 mod joins;
 mod known_urls;
 mod maintenance;

@@ -49,6 +49,7 @@ impl Table {
         table.add_restarts();
         table.add_attempts();
         table.add_refusals();
+        table.add_exits();
         table
     }
 
@@ -65,6 +66,7 @@ impl Table {
             Event::ForceApplied { .. } => 7,
             Event::Refusals(_) => 8,
             Event::Attempt(_) => 9,
+            Event::Exiting(_) => 10,
         });
         writeln!(self.text, "\n{name}").unwrap();
         for (detail, state) in states() {
@@ -231,6 +233,15 @@ impl Table {
         }
     }
 
+    fn add_exits(&mut self) {
+        for (name, part) in [
+            ("its log may have writes of clients", Part::Majority),
+            ("it belongs to an automatic restore that has not served", Part::Dispensable),
+        ] {
+            self.add(&format!("Exiting: {name}"), autopilot(), Event::Exiting(part));
+        }
+    }
+
     fn add_refusals(&mut self) {
         let none = || Refusals { voters: vec![ME, PEER, THIRD], ..Refusals::default() };
         let forced = |answered: &[_]| {
@@ -264,7 +275,7 @@ fn label(action: &Action) -> String {
 #[test]
 fn every_state_with_every_kind_of_event_has_the_pinned_action() {
     let table = Table::of_all_events();
-    assert_eq!(table.kinds.len(), 10);
+    assert_eq!(table.kinds.len(), 11);
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/lifecycle/transitions.txt");
     if env::var_os("UPDATE_GENERATED").is_some() {
         fs::write(&path, &table.text).unwrap();

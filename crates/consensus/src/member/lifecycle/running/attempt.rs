@@ -80,6 +80,9 @@ impl<E: Environment> Lifecycle<E> {
         tracing::warn!(
             "autopilot: this restore cannot be completed, and has served no client: starting again empty, no action needed"
         );
+        // An empty peer remembers who has called it, and forgets a caller once the caller's URL answers as empty. A call names
+        // no URL, but this request does.
+        self.pilot.ask_about_attempt().await;
         let directory = self.directory.clone();
         match self.transfers.run(move || directory.write(&RESTORING, &())).await.flatten() {
             Ok(()) => FatalError::NotAdmitted,

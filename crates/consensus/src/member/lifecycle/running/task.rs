@@ -10,6 +10,7 @@ use openraft::async_runtime::Select2;
 use super::Lifecycle;
 use crate::environment::{Environment, FatalError};
 use crate::member::lifecycle::files::formats::{OUTDATED, REMOVED, Removal, UNUSABLE};
+use crate::membership::autopilot::attempt::Answers;
 
 /// The interval for checking whether all requests for changes of members are answered.
 const ANSWER_INTERVAL: Duration = Duration::from_millis(5);
@@ -80,13 +81,12 @@ impl<E: Environment> Lifecycle<E> {
 
     /// Records the state in which the member exits, and returns the error for its program.
     async fn exit(&self, exit: Exit) -> FatalError {
-        if self.pilot.holds_only_attempt() && !matches!(exit, Exit::AttemptLost) {
-            // An empty peer that was called must learn this member's URL. Only there can it see that the data is gone.
-            self.pilot.ask_about_attempt().await;
-        }
+        let part = self.pilot.part_in_attempt(&Answers::new());
+        let exit = match self.decide(Event::Exiting(part)) {
+            Action::Exit(instead) => instead,
+            _ => exit,
+        };
         match exit {
-            // Whatever ends a member of a restore that has not served, its data is worthless, and would block the next restore.
-            _ if self.pilot.holds_only_attempt() => self.give_attempt_up().await,
             Exit::Removed { by_force } => {
                 self.record_removal(by_force).await;
                 FatalError::Removed
