@@ -23,7 +23,7 @@ use crate::keys::Identities;
 use crate::location::Location;
 use crate::name::{TimelineId, utc};
 use crate::plan::{Target, is_past};
-use crate::timeline::{End, Timeline};
+use crate::timeline::End;
 use crate::upload::HEARTBEAT_TIME_MAX;
 
 /// More revisions than the old cluster can have made after its last backup. Kubernetes' caches depend on that.
@@ -34,9 +34,6 @@ const WATCHED_HEARTBEATS: u32 = 3;
 
 /// Names count time in whole seconds, so a shorter watch could miss a heartbeat.
 const WATCH_TIME_MIN: Duration = Duration::from_secs(3);
-
-/// A timeline that has been silent for less time may belong to a running cluster, even if the clocks differ.
-const RECENT_SECONDS: u64 = 60 * 60;
 
 /// The settings of an automatic restore.
 #[derive(Clone, Default)]
@@ -51,8 +48,6 @@ pub struct AutomaticRestore {
     pub age_max: Option<Duration>,
     /// True if the new cluster uploads to the location that it is restored from.
     pub takes_over: bool,
-    /// The heartbeat interval of this member. It stands in for that of a writer before version 0.5.0, which noted none.
-    pub heartbeat_interval: Duration,
 }
 
 /// The plan of an automatic restore. Two decisions are equal only if nothing was written between their listings.
@@ -181,8 +176,10 @@ impl AutomaticRestore {
             }
         };
         watched.retain(|_| self.takes_over);
-        let heartbeat =
-            watched.iter().map(|it| self.heartbeat_of(it, now)).max().unwrap_or_default();
+        // A writer before version 0.5.0 has not noted its heartbeat interval, and may have the longest.
+        let heartbeats =
+            watched.iter().map(|it| it.heartbeat_interval().unwrap_or(HEARTBEAT_TIME_MAX));
+        let heartbeat = heartbeats.max().unwrap_or_default();
         Ok(Decision {
             source,
             watched: watched.iter().map(|it| (it.id, it.extent())).collect(),
@@ -193,16 +190,6 @@ impl AutomaticRestore {
 
     fn without_age_limit(&self) -> AutomaticRestore {
         AutomaticRestore { age_max: None, ..self.clone() }
-    }
-
-    /// The time between two signs of life in a timeline. A writer before version 0.5.0 noted none, and may have had the
-    /// longest one, unless its timeline has long been silent.
-    fn heartbeat_of(&self, timeline: &Timeline, now: u64) -> Duration {
-        let is_recent = timeline
-            .end()
-            .is_some_and(|end| now.saturating_sub(end.stamp.seconds) < RECENT_SECONDS);
-        let least = if is_recent { HEARTBEAT_TIME_MAX } else { Duration::ZERO };
-        timeline.heartbeat_interval().unwrap_or(self.heartbeat_interval.max(least))
     }
 
     /// Makes the first pass over the state of a decision, for the new cluster with this id.
@@ -371,13 +358,13 @@ mod tests {
     }
 
     #[test]
-    fn a_recent_writer_that_has_noted_no_heartbeat_is_watched_for_the_longest() {
+    fn a_writer_that_has_noted_no_heartbeat_is_watched_for_the_longest() {
         let timelines = Timelines::of(vec![cluster(1, [10, 20], &[])], None);
-        let heartbeat_interval = 2 * SECOND;
-        let restore =
-            AutomaticRestore { takes_over: true, heartbeat_interval, ..Default::default() };
-        let watch_time = |now| restore.decide(&timelines, now).unwrap().watch_time;
-        assert_eq!([30, 10_000].map(watch_time), [180 * SECOND, 6 * SECOND]);
+        let restore = AutomaticRestore { takes_over: true, ..Default::default() };
+        // The clock of this machine may be far ahead of the writer's.
+        for now in [30, 1_000_000] {
+            assert_eq!(restore.decide(&timelines, now).unwrap().watch_time, 180 * SECOND);
+        }
     }
 
     #[test]

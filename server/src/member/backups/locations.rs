@@ -2,7 +2,6 @@
 
 use kvorum_backup::{
     Access, AutomaticRestore, Error, Executor, Identities, Location, RestoreFlags,
-    heartbeat_interval,
 };
 
 use crate::config::{BackupOptions, MemberConfig};
@@ -58,7 +57,6 @@ pub(super) fn automatic_restore(config: &MemberConfig) -> Result<AutomaticRestor
         },
         identities: identities.unwrap_or_default(),
         takes_over: restores_own(options),
-        heartbeat_interval: heartbeat_interval(options.interval),
         may_start_empty: options.allows_empty_start,
         age_max: options.restore_age_max,
     })

@@ -1,11 +1,14 @@
 //! A backup location of a release with four clusters: the first, its successor, a copy of the first, and an unrelated one.
 
 use std::fs;
+use std::path::Path;
 
 use kvorum_testkit::{Cluster, eventually};
 
 use super::location::{Location, RECIPIENT};
 use super::{CLUSTERS, Release, answers};
+use crate::backup::saved::restore;
+use crate::cluster::autopilot::wait_for_page;
 
 const NAMES: [&str; 4] = ["first", "heir", "copy", "unrelated"];
 
@@ -57,31 +60,64 @@ async fn a_restore_takes_the_heir_only_once_the_other_clusters_of_a_release_are_
     }
 }
 
+/// The flags of a member that restores the first cluster, as its unit file has had them since before the heir.
+fn restore_flags(release: Release, location: &Location) -> Vec<String> {
+    vec![
+        format!("--restore-from={}", location.url()),
+        format!("--backup-identity={}", location.identity),
+        format!("--backup-cluster={}", id(release, "first")),
+        format!("--restore-ignore={}", id(release, "copy")),
+    ]
+}
+
+fn upload_flags(location: &Location) -> [String; 3] {
+    [
+        format!("--backup-url={}", location.url()),
+        format!("--backup-recipients={RECIPIENT}"),
+        "--backup-interval=50ms".to_owned(),
+    ]
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn an_automatic_restore_follows_the_heir_that_a_release_has_recorded() {
     for release in CLUSTERS {
         let location = unpacked(release);
-        let flags = [
-            format!("--restore-from={}", location.url()),
-            format!("--backup-url={}", location.url()),
-            format!("--backup-identity={}", location.identity),
-            format!("--backup-recipients={RECIPIENT}"),
-            format!("--backup-cluster={}", id(release, "first")),
-            format!("--restore-ignore={}", id(release, "copy")),
-            // A release has noted no heartbeat, so the length of the watch follows from this interval.
-            "--backup-interval=50ms".to_owned(),
-        ];
-        let mut cluster = Cluster::of(1).as_processes().autopilot().flags(flags).start().await;
+        let flags = restore_flags(release, &location);
+        let cluster = Cluster::of(1).as_processes().autopilot().flags(flags).start().await;
         let endpoint = cluster.endpoint(0);
         assert_eq!(endpoint.get("owner").await.unwrap().as_deref(), Some("heir"));
         assert_eq!(endpoint.get("keys/first").await.unwrap().as_deref(), Some("first"));
+    }
+}
 
-        // The new cluster uploads beside the four of the release, and is restored from there.
-        let header = endpoint.put("owner", "upgraded").await.unwrap().header.unwrap();
+/// A release has not noted its heartbeat interval, and that of the restoring member says nothing about it.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_takeover_watches_the_timeline_of_a_release_for_the_longest_time() {
+    for release in CLUSTERS {
+        let location = unpacked(release);
+        let builder = Cluster::of(1).as_processes().autopilot().flags(upload_flags(&location));
+        let mut cluster = builder.flags(restore_flags(release, &location)).prepare();
+        cluster.launch(0).await;
+        wait_for_page(&cluster, 0, "/readyz", "for 180 s, to see whether its cluster").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_that_replaces_the_heir_of_a_release_is_found_by_the_same_flags() {
+    for release in CLUSTERS {
+        let location = unpacked(release);
+        let mut cluster = Cluster::of(1).as_processes().flags(upload_flags(&location)).prepare();
+        let heir = id(release, "heir");
+        let flags =
+            ["--backup-cluster", &heir, "--backup-identity", &location.identity, "--as-heir"];
+        tokio::task::block_in_place(|| restore(&cluster, Path::new(&location.url()), &flags));
+        cluster.restart(0).await;
+        cluster.endpoint(0).put("owner", "upgraded").await.unwrap();
         eventually("a backup", async || cluster.client().save_backup().await).await;
         cluster.stop(0).await;
-        let new_id = format!("{:x}", header.cluster_id);
-        let restored = location.restored(&["--backup-cluster", &new_id]).await;
+
+        let flags = restore_flags(release, &location);
+        let restored = Cluster::of(1).as_processes().autopilot().flags(flags).start().await;
         assert_eq!(restored.endpoint(0).get("owner").await.unwrap().as_deref(), Some("upgraded"));
     }
 }

@@ -118,7 +118,6 @@ impl Restorer {
             flags: RestoreFlags { named, ignored: Vec::new() },
             may_start_empty: !has_backups,
             takes_over: has_backups,
-            heartbeat_interval: self.world.heartbeat_interval(),
             ..AutomaticRestore::default()
         }
     }
