@@ -110,51 +110,49 @@ impl Timelines {
     /// `member_flags` is None for a command.
     fn choose_by_record(&self, member_flags: Option<&RestoreFlags>) -> Result<Chosen<'_>, Error> {
         let flags = &member_flags.cloned().unwrap_or_default();
-        let ambiguous = |fact: String, ignorable: Vec<String>| {
-            let advice = match member_flags {
-                None => "name one with --backup-cluster".to_owned(),
-                Some(_) if ignorable.is_empty() => "choose a timeline".to_owned(),
-                Some(_) => format!(
-                    "{}set --restore-ignore {} if you can do without the writes there",
-                    // The record does not override a flag that names an unrelated timeline.
-                    if flags.named.is_some() { "change or remove --backup-cluster, " } else { "" },
-                    [&flags.ignored[..], &ignorable].concat().join(",")
-                ),
-            };
-            Error::Ambiguous { fact, advice }
-        };
+
+        // 1. Read the record. A location of an older version may have one for each cluster, and the flags say which counts.
         let record = self.record_preferring(&|succession| match flags.named {
             Some(_) => succession.iter().any(|id| flags.names(*id)),
             None => !succession.iter().all(|id| flags.ignores(*id)),
         });
-        let record = record
-            .map_err(|it| ambiguous(format!("its record cannot be used: {it}"), Vec::new()))?;
-        let is_in_succession = |name: &String| {
-            record.current.has_name(name) || record.predecessors.iter().any(|id| id.has_name(name))
-        };
-        let (chosen, mut rivals) = match flags.named.as_ref().filter(|it| !is_in_succession(it)) {
-            Some(name) => (Chosen::all_of(self.named(name)?), self.all().iter().collect()),
-            None if flags.ignored.iter().any(|name| record.current.has_name(name)) => {
+        let record = record.map_err(|error| {
+            ambiguous(format!("its record cannot be used: {error}"), member_flags, &[])
+        })?;
+
+        // 2. Find the candidate, and its rivals: the timelines that may have later writes.
+        let (chosen, mut rivals) = match &flags.named {
+            // The record says nothing about a cluster that merely shares the location, so every other timeline is a rival.
+            Some(name) if !record.leads_to_current(name) => {
+                (Chosen::all_of(self.named(name)?), self.all().iter().collect())
+            }
+            _ if flags.ignored.iter().any(|name| record.current.has_name(name)) => {
                 (Chosen::all_of(self.instead_of_current(&record, flags)?), record.rivals(self))
             }
-            None => {
-                let missing = format!("timeline {} is current, and has no backups", record.current);
-                let chosen = self.current_state(&record);
-                let ignorable = vec![record.current.to_string()];
-                (chosen.ok_or_else(|| ambiguous(missing, ignorable))?, record.rivals(self))
+            _ => {
+                let chosen = self.current_state(&record).ok_or_else(|| {
+                    let fact =
+                        format!("timeline {} is current, and has no backups", record.current);
+                    ambiguous(fact, member_flags, &[record.current.to_string()])
+                })?;
+                (chosen, record.rivals(self))
             }
         };
-        // A parent that has grown beyond the state which its successor has taken is a rival of that successor.
-        let is_taken =
+
+        // 3. Drop the rivals that the operator has chosen against. The candidate is its own rival if only an earlier state of
+        // it is taken: it is then a parent that has grown after its successor was restored.
+        let is_taken_whole =
             |it: &Timeline| it.id == chosen.timeline.id && chosen.newest == Target::Newest;
         rivals.retain(|it| {
-            !is_taken(it)
+            !is_taken_whole(it)
                 && !flags.ignores(it.id)
                 && !self.predates_flag(it, flags, chosen.timeline)
         });
         if rivals.is_empty() {
             return Ok(chosen);
         }
+
+        // 4. Any other rival makes the location ambiguous. To get all of a parent, the operator ignores its successor.
         let fact = format!(
             "a restore would take {}, but {} may have later writes",
             describe([chosen.timeline]),
@@ -164,7 +162,7 @@ impl Timelines {
             true => record.current.to_string(),
             false => it.id.to_string(),
         });
-        Err(ambiguous(fact, ignorable.collect()))
+        Err(ambiguous(fact, member_flags, &ignorable.collect::<Vec<_>>()))
     }
 
     /// The newest state of the current timeline. Until that has a full backup, it is the state that it was restored from.
@@ -209,6 +207,22 @@ impl Timelines {
         let mut named = self.all().iter().filter(|it| flags.names(it.id));
         self.all().iter().all(has_noted_rival) && !is_branch(chosen) && !named.any(is_branch)
     }
+}
+
+/// The refusal of a restore, with the flag that settles it. `member_flags` is None for a command. `ignorable` has the names
+/// that a member could add to `--restore-ignore`.
+fn ambiguous(fact: String, member_flags: Option<&RestoreFlags>, ignorable: &[String]) -> Error {
+    let advice = match member_flags {
+        None => "name one with --backup-cluster".to_owned(),
+        Some(_) if ignorable.is_empty() => "choose a timeline".to_owned(),
+        Some(flags) => format!(
+            "{}set --restore-ignore {} if you can do without the writes there",
+            // The record does not override a flag that names an unrelated timeline.
+            if flags.named.is_some() { "change or remove --backup-cluster, " } else { "" },
+            [&flags.ignored[..], ignorable].concat().join(",")
+        ),
+    };
+    Error::Ambiguous { fact, advice }
 }
 
 fn describe<'a>(timelines: impl IntoIterator<Item = &'a Timeline>) -> String {
@@ -364,6 +378,18 @@ pub(super) mod tests {
             let (found, ..) = location.find(&Choice::Current, Target::Time(15), 1000).unwrap();
             assert_eq!(found.id, id(1), "{notes:?}");
         }
+    }
+
+    #[test]
+    fn the_advice_to_ignore_a_timeline_says_that_its_writes_are_lost() {
+        let location = after_restore(&[
+            cluster(1, [10, 20], &[]),
+            cluster(2, [30, 40], &[from(1, 10)]),
+            cluster(3, [50, 60], &[from(2, 40)]),
+        ]);
+        let refusal = automatic(&location, None, &["2"]);
+        let advice = "set --restore-ignore 2,3-7 if you can do without the writes there";
+        assert!(refusal.contains("would take 1-7") && refusal.contains(advice), "{refusal}");
     }
 
     #[test]

@@ -65,6 +65,11 @@ impl Record {
         self.ends.contains_key(&id) || self.predecessors.contains(&id)
     }
 
+    /// True for the name of the current timeline, and for that of a timeline which it has replaced.
+    pub(super) fn leads_to_current(&self, name: &str) -> bool {
+        self.current.has_name(name) || self.predecessors.iter().any(|id| id.has_name(name))
+    }
+
     /// True if a timeline is in the record, and has not grown since.
     pub fn has_ended(&self, timeline: &Timeline) -> bool {
         let ended = self.ends.get(&timeline.id).filter(|_| timeline.listing_error.is_none());
