@@ -309,6 +309,19 @@ async fn under_a_quota_an_undo_deletes_first_and_continues_past_a_refused_key() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_compaction_during_the_deletes_of_an_undo_loses_no_value_that_was_read() {
+    let cluster = Cluster::of(1).in_memory().start().await;
+    let endpoint = cluster.endpoint(0);
+    // This key comes before those that the undo deletes.
+    endpoint.put("p/-", "old").await.unwrap();
+    let flags = format!("--to {} --delete-newer", revision(&endpoint).await);
+    endpoint.delete("p/-").await.unwrap();
+    put_many(&endpoint, "new").await;
+    let error = undo_with_compaction(&cluster, &flags).await;
+    assert_eq!(count_old(&endpoint).await, 1, "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_undo_restores_the_largest_value_that_a_put_takes() {
     const REQUEST_BYTES_MAX: usize = 4096;
     let flag = format!("--max-request-bytes={REQUEST_BYTES_MAX}");

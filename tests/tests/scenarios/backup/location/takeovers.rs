@@ -169,3 +169,24 @@ async fn a_takeover_retires_the_witness_record_of_the_old_cluster_and_a_copy_doe
     wait_for_data(&cluster).await;
     assert_eq!(witness_records(witness.path(), old), [""; 0]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_leaves_the_witness_record_of_a_cluster_that_it_has_ignored_and_so_not_watched() {
+    let folder = Folder::new();
+    let mut lost = folder.processes(1).start().await;
+    folder.save(&lost).await;
+    lost.kill(0);
+    let witness = TempDir::new().unwrap();
+    let flag = format!("--witness-url=file://{}", witness.path().display());
+    let mut ignored = folder.restoring(2).flags([&flag]).start().await;
+    let id = cluster_id(&ignored, 0).await;
+    folder.save(&ignored).await;
+    eventually("a record", async || witness_records(witness.path(), id).pop().ok_or("none")).await;
+    // A running cluster would replace a retired record.
+    (0..2).for_each(|member| ignored.kill(member));
+    let records = witness_records(witness.path(), id);
+
+    let flags = [flag, format!("--restore-ignore={id:x}")];
+    wait_for_data(&folder.restoring(1).flags(flags).start().await).await;
+    assert_eq!(witness_records(witness.path(), id), records);
+}

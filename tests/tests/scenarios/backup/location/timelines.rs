@@ -169,6 +169,32 @@ async fn a_cluster_that_lacks_writes_of_its_own_backups_is_a_critical_finding() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_new_timeline_does_not_hide_behind_the_recorded_end_of_a_deleted_one() {
+    let folder = Folder::new();
+    let older = folder.0.path().join("older");
+    let mut cluster = folder.processes(1).start().await;
+    let first = save_owner(&cluster, "older").await;
+    cluster.stop(0).await;
+    copy_dir(cluster.data_dir(0), &older);
+    cluster.restart(0).await;
+    save_owner(&cluster, "first").await;
+    let mut revert_disk = async |owner: &str| {
+        cluster.wipe(0);
+        copy_dir(&older, cluster.data_dir(0));
+        cluster.restart(0).await;
+        let timeline = save_owner(&cluster, owner).await;
+        cluster.kill(0);
+        timeline
+    };
+
+    let deleted = revert_disk("given up").await;
+    folder.tool("set-current", &["--backup-cluster", &first]).unwrap();
+    std::fs::remove_dir_all(folder.path().join(&deleted)).unwrap();
+    assert_ne!(revert_disk("newest").await, deleted);
+    assert!(folder.refusal(&[]).contains("the location is ambiguous"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_forced_member_begins_one_timeline_and_keeps_it_over_a_restart() {
     let folder = Folder::new();
     let mut cluster = folder.processes(3).start().await;
