@@ -88,11 +88,13 @@ async fn a_member_that_is_removed_damaged_or_reverted_joins_under_a_new_id() {
     let (id, copy) = (cluster.id(2).await, cluster.data_dir(2).join("copy"));
     cluster.kill(2);
     assert!(Command::new("cp").arg("-a").args([&dir, &copy]).status().unwrap().success());
-    for _ in 0..2 {
-        cluster.restart(2).await;
-        cluster.endpoint(2).put("other", "value").await.unwrap();
-        cluster.kill(2);
-    }
+    cluster.restart(2).await;
+    // A member answers a put before it has acknowledged the entry, if the two others have. So one of them is paused.
+    let paused = if cluster.wait_leader().await == 0 { 1 } else { 0 };
+    cluster.pause(paused);
+    eventually("a put", async || cluster.endpoint(2).put("other", "value").await).await;
+    cluster.resume(paused);
+    cluster.kill(2);
     fs::remove_dir_all(&dir).and_then(|()| fs::rename(&copy, &dir)).unwrap();
     cluster.launch(2).await;
     wait_until_replaced(&cluster, 2, id).await;
