@@ -109,5 +109,6 @@ pub(crate) fn bootstrap(config: &MemberConfig, marks: &[u64]) -> Bootstrap {
         members: configured.initial_members,
         bump_revision: 0,
         mark_compacted: false,
+        is_attempt: false,
     }
 }

@@ -79,7 +79,9 @@ pub fn membership() -> Bytes {
         name: format!("m{id}"),
     };
     let configs = vec![Voters { ids: vec![1, 2] }];
-    Membership { configs, nodes: (1..=3).map(node).collect() }.encode_to_vec().into()
+    Membership { configs, nodes: (1..=3).map(node).collect(), is_attempt: false }
+        .encode_to_vec()
+        .into()
 }
 
 /// A request of every kind that can be applied without preparation.

@@ -53,7 +53,7 @@ const TERM: u64 = 3;
 const PATIENCE: Duration = Duration::from_secs(3600);
 
 /// [`Script`] ignores addresses.
-static NODE: Node = Node { peer_urls: Vec::new(), name: String::new() };
+static NODE: Node = Node { peer_urls: Vec::new(), name: String::new(), is_in_attempt: false };
 
 type Config = TypeConfig<TokioRuntime>;
 

@@ -105,12 +105,7 @@ impl<E: Environment> Changes<E> {
         let next = self.config_diff(&stored).step(is_heard, |id| self.keeps_up(id));
         let Some(step) = next else { return false };
         tracing::info!("{step}");
-        // The lock is held, so a step that cannot commit must not block membership changes for ever.
-        let taken = E::timeout(
-            2 * (within + self.raft.longest_round_trip()),
-            Box::pin(self.take_step(&stored, step)),
-        )
-        .await;
+        let taken = E::timeout(self.step_time_max(), Box::pin(self.take_step(&stored, step))).await;
         if let Ok(Err(error)) = &taken {
             let error = error.to_string();
             tracing::debug!(error, "cannot change the Raft configuration now, will retry");
@@ -200,6 +195,7 @@ impl<E: Environment> Changes<E> {
                 voters.insert(WITNESS.0);
             }
         }
+        membership::set_attempt(&mut nodes, membership::is_attempt(stored.membership()));
         // One voter changes at most, so the new configuration needs no joint one before it.
         check_step(stored.membership(), &voters, &step);
         let membership = Membership::new(vec![voters], nodes)?;
@@ -213,6 +209,25 @@ impl<E: Environment> Changes<E> {
             self.witness.discard(id);
         }
         Ok(())
+    }
+
+    /// Appends the configuration that ends the attempt of an automatic restore, if this member leads and may change the
+    /// configuration now. The voters stay the same. The caller repeats this until it sees that configuration committed.
+    pub(crate) async fn end_attempt(&self) {
+        let _turn = self.configure.lock().await;
+        let Some(stored) = self.committed_config() else { return };
+        let mut nodes: BTreeMap<_, _> = stored.nodes().map(|(id, it)| (*id, it.clone())).collect();
+        membership::set_attempt(&mut nodes, false);
+        let ending = self.raft.openraft.change_membership(ChangeMembers::SetNodes(nodes), false);
+        if let Ok(Err(error)) = E::timeout(self.step_time_max(), Box::pin(ending)).await {
+            let error = error.to_string();
+            tracing::debug!(error, "cannot change the Raft configuration now, will retry");
+        }
+    }
+
+    /// A step holds the lock, so one that cannot commit must not block membership changes for ever.
+    fn step_time_max(&self) -> Duration {
+        2 * (self.raft.election_timeout() + self.raft.longest_round_trip())
     }
 
     /// Promotes learners that have kept up with the leader for an election timeout.

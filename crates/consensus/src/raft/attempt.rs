@@ -25,6 +25,8 @@ pub(crate) struct RestoreAttempt {
     quorum: AtomicU32,
     /// True for the member that has restored the backup, until it has taken the location over. It promotes nobody meanwhile.
     must_take_over: AtomicBool,
+    /// True once the life cycle stops Raft in order to give the attempt up.
+    is_giving_up: AtomicBool,
     pub(crate) takeover: OnceLock<Takeover>,
     /// The reason why the attempt waits, for the operator. None until the life cycle has decided to wait.
     pub(crate) wait: Mutex<Option<String>>,
@@ -41,6 +43,14 @@ impl RestoreAttempt {
 
     pub(crate) fn is_pending(&self) -> bool {
         self.quorum() > 0
+    }
+
+    pub(crate) fn is_giving_up(&self) -> bool {
+        self.is_giving_up.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_giving_up(&self) {
+        self.is_giving_up.store(true, Ordering::Release);
     }
 
     pub(crate) fn must_take_over(&self) -> bool {

@@ -61,7 +61,9 @@ pub enum Action {
     Vote,
     /// Record the restored cluster as the current one of its backup location.
     TakeOver,
-    /// End the attempt of a restore, and serve clients from now on.
+    /// Append the log entry that ends the attempt of a restore.
+    EndAttempt,
+    /// Serve clients from now on, because the attempt of a restore has ended.
     Serve,
 
     /// Change nothing.

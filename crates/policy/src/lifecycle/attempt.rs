@@ -5,14 +5,27 @@
 //! attempt begins with the same backup.
 //!
 //! ```text
-//!  restore --> a majority has joined --> take the location over --> promote the learners --> serve
+//!  restore --> a majority has joined --> take the location over --> promote the learners --> commit the end --> serve
 //!  |--- a restart of the first member discards the attempt ------|
 //! ```
 //!
-//! A member may give the attempt up only if its own log has no write of a client. Such a write comes after the entry that gives a
-//! majority its votes. The member then needs proof that the others cannot go on either; [`Part`] says which.
+//! # Why giving up loses no write
+//!
+//! Each Raft configuration of an attempt is marked as such. The leader ends the attempt with a log entry, the **end**, which
+//! is the first configuration without that mark. Members serve only once the end is committed, so every write of a client comes
+//! after it in the log. A member may discard its data only while its log lacks the end. So it never discards a write, and a
+//! quorum keeps the data of a cluster that has served.
+//!
+//! The number of voters could not stand in for the end. A cluster may shrink after it has served, and a member that was down
+//! meanwhile would then take it for an attempt.
+
+use std::time::Duration;
 
 use super::action::{Action, Exit, Wait};
+use super::flags::Flags;
+
+/// The number of election timeouts without a leader after which a member may give up. The voters can elect one in that time.
+const LEADERLESS_ELECTIONS: u32 = 3;
 
 /// One look of a member at its attempt.
 #[derive(Clone, Debug, Default)]
@@ -21,73 +34,82 @@ pub struct Attempt {
     pub quorum: usize,
     /// True for the member that has restored the backup, until it has taken the location over.
     pub must_take_over: bool,
-    /// The number of voters in the committed configuration. In a joint one, that of the smaller set.
-    pub committed_voter_count: usize,
-    /// This member's part, by the newest configuration in its log.
-    pub part: Part,
+    /// How far this member's log has got with the end of the attempt.
+    pub end: AttemptEnd,
+    /// The number of members with a vote in the committed configuration, if this member leads.
+    pub led_voter_count: Option<usize>,
     /// The number of learners that have caught up. Only the leader knows that.
     pub caught_up_count: usize,
-    /// The answer of each other initial member.
+    /// The time for which this member has had no leader.
+    pub leaderless_time: Duration,
+    /// The answer of each other initial member, and of each other voter.
     pub peers: Vec<AttemptPeer>,
 }
 
-/// A member's part in an attempt.
+/// The end of an attempt in a member's log.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub enum Part {
-    /// Entries can be committed without this member, so its log may be behind. It gives up only if every other initial member
-    /// answers, and none of them can continue: an unresponsive one may be about to promote it.
-    Dispensable,
-    /// It is one of at most two voters, so no entry is committed without it. It gives up if the other voter has lost its data.
-    Indispensable {
-        /// True if the other voter has just answered that it is empty, or has another cluster.
-        has_lost_partner: bool,
-    },
-    /// Its log gives a majority its votes, and may have writes of clients. It never gives up.
+pub enum AttemptEnd {
+    /// The log lacks the end, so it has no write of a client.
+    Absent,
+    /// The log has the end, and may have writes of clients.
+    Appended,
+    /// The end is committed, or this member belongs to no attempt.
     #[default]
-    Majority,
+    Committed,
 }
 
-/// The answer of an initial member to a member of an attempt.
+/// The answer of another member to a member of an attempt.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum AttemptPeer {
     /// It has no data.
     Empty,
-    /// It is a [`Part::Dispensable`] member of an attempt.
-    Learner,
+    /// It belongs to an attempt, lacks its end, and has no leader.
+    Stranded,
     /// It has the data of another cluster.
     OtherCluster,
-    /// It continues this cluster, or has not answered.
+    /// It has a leader or the end of the attempt, or has not answered.
     MayContinue,
 }
 
-impl Part {
+impl AttemptEnd {
     /// The step of a member that has to exit for any reason. Data without a write of a client is not worth keeping, for example
     /// as `removed` or `outdated`. It would only block the next attempt, because no restore begins while a member has data.
-    pub(super) fn decide_at_exit(self) -> Action {
-        match self {
-            Part::Dispensable | Part::Indispensable { .. } => Action::Exit(Exit::AttemptLost),
-            Part::Majority => Action::Continue,
+    pub(super) fn decide_at_exit(self, flags: &Flags) -> Action {
+        match self.allows_giving_up(flags) {
+            true => Action::Exit(Exit::AttemptLost),
+            false => Action::Continue,
         }
+    }
+
+    /// Only the autopilot repeats a restore, so a member without it keeps its data.
+    fn allows_giving_up(self, flags: &Flags) -> bool {
+        self == AttemptEnd::Absent && flags.has_autopilot
     }
 }
 
 impl Attempt {
-    pub(super) fn decide(&self) -> Action {
-        let is_lost = match self.part {
-            // The old cluster has come back, and the others have joined that one.
-            _ if self.must_take_over => self.peers.contains(&AttemptPeer::OtherCluster),
-            Part::Dispensable => !self.peers.contains(&AttemptPeer::MayContinue),
-            Part::Indispensable { has_lost_partner } => has_lost_partner,
-            Part::Majority => false,
-        };
-        if !self.must_take_over && self.committed_voter_count >= self.quorum {
+    pub(super) fn decide(&self, flags: &Flags) -> Action {
+        let has_majority = self.led_voter_count.is_some_and(|count| count >= self.quorum);
+        if self.end == AttemptEnd::Committed {
             Action::Serve
-        } else if is_lost {
+        } else if self.end.allows_giving_up(flags) && self.is_lost(flags) {
             Action::Exit(Exit::AttemptLost)
         } else if self.must_take_over && 1 + self.caught_up_count >= self.quorum {
             Action::TakeOver
+        } else if !self.must_take_over && self.end == AttemptEnd::Absent && has_majority {
+            Action::EndAttempt
         } else {
             Action::Wait(Wait::ForRestoreQuorum(self.quorum))
         }
+    }
+
+    /// True if waiting is of no use. A wrong answer costs the time of another restore, and no data.
+    fn is_lost(&self, flags: &Flags) -> bool {
+        // The old cluster has come back, and the others have joined that one.
+        let is_overtaken = self.must_take_over && self.peers.contains(&AttemptPeer::OtherCluster);
+        // The next attempt needs an answer of every initial member anyway, so waiting for all answers delays nothing.
+        let is_leaderless = self.leaderless_time >= LEADERLESS_ELECTIONS * flags.election_timeout
+            && !self.peers.contains(&AttemptPeer::MayContinue);
+        is_overtaken || is_leaderless
     }
 }

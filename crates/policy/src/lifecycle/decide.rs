@@ -26,9 +26,11 @@ pub fn decide(state: &State, flags: &Flags, event: Event<'_>) -> Action {
                 false => Action::Exit(Exit::NotAlone),
             }
         }
-        Event::Attempt(attempt) if *state == State::Member => attempt.decide(),
+        Event::Attempt(attempt) if *state == State::Member => attempt.decide(flags),
         Event::Refusals(refusals) if is_first_start || is_restart => refusals.decide(flags),
-        Event::Exiting(part) if is_first_start || *state == State::Member => part.decide_at_exit(),
+        Event::Exiting(end) if is_first_start || *state == State::Member => {
+            end.decide_at_exit(flags)
+        }
         _ => Action::Continue,
     }
 }

@@ -1,6 +1,6 @@
 //! The events on which a member decides.
 
-use super::attempt::{Attempt, Part};
+use super::attempt::{Attempt, AttemptEnd};
 use super::first_start::FirstStart;
 use super::member_lists::MemberLists;
 use super::original::OldAddress;
@@ -34,9 +34,8 @@ pub enum Event<'a> {
     Attempt(&'a Attempt),
     /// The running member has checked which peers refuse it.
     Refusals(&'a Refusals),
-    /// The running member is about to record why it exits. Holds its part in an automatic restore, which is [`Part::Majority`]
-    /// if there is no such restore.
-    Exiting(Part),
+    /// The running member is about to record why it exits. Holds how far its log has got with an automatic restore.
+    Exiting(AttemptEnd),
 }
 
 /// The facts in the log and the state of a member that has just opened them.

@@ -63,7 +63,7 @@ mod original;
 mod tests;
 
 pub use self::action::{Action, Exit, Wait};
-pub use self::attempt::{Attempt, AttemptPeer, Part};
+pub use self::attempt::{Attempt, AttemptEnd, AttemptPeer};
 pub use self::decide::decide;
 pub use self::event::{Event, Opened};
 pub use self::first_start::{FirstStart, OtherCluster, RECORDING_VERSION};

@@ -1008,6 +1008,10 @@ pub struct Membership {
     /// All voters and learners, by ascending id.
     #[prost(message, repeated, tag = "2")]
     pub nodes: ::prost::alloc::vec::Vec<Node>,
+    /// Since version 0.5.0: the cluster is an automatic restore that has not served yet. Once a membership lacks this, all later
+    /// ones do.
+    #[prost(bool, tag = "3")]
+    pub is_attempt: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Voters {
@@ -1567,9 +1571,9 @@ pub struct JoinDeferral {
     /// In the reply to an announcement, since version 0.5.0: the cluster of the replying member.
     #[prost(uint64, tag = "8")]
     pub cluster_id: u64,
-    /// The same: it is a learner of an automatic restore that has not ended, so its data has no write of a client.
+    /// The same: it belongs to an automatic restore that has not ended as far as its log shows, and it has no leader.
     #[prost(bool, tag = "9")]
-    pub is_attempt_learner: bool,
+    pub is_stranded: bool,
 }
 /// A change of members, to be checked and proposed by the leader. The leader handles them one at a time, whoever sends
 /// them.

@@ -302,7 +302,8 @@ impl Shared {
     ) -> Result<(), BootstrapError> {
         let Identity { cluster, member, initial_members: members, .. } = identity.clone();
         let mark_compacted = bump_revision > 0;
-        let bootstrap = Bootstrap { cluster, member, members, bump_revision, mark_compacted };
+        let bootstrap =
+            Bootstrap { cluster, member, members, bump_revision, mark_compacted, is_attempt: true };
         let Shared { disk, member_dir, wal_dir, wal, .. } = self;
         bootstrap_member(disk.clone(), member_dir, wal_dir, wal.clone(), state, bootstrap)
     }

@@ -426,5 +426,6 @@ pub(crate) fn bootstrap_in_place(
         members,
         bump_revision: 0,
         mark_compacted: false,
+        is_attempt: false,
     })
 }

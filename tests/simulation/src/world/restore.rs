@@ -97,6 +97,7 @@ impl World {
             members: vec![alone],
             bump_revision: 0,
             mark_compacted: false,
+            is_attempt: false,
         };
         let (data_dir, wal_dir) = (Path::new(DATA_DIR), Path::new(WAL_DIR));
         let wal = self.profile().wal.clone();

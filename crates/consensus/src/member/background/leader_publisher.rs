@@ -75,7 +75,7 @@ impl<E: Environment> LeaderPublisher<E> {
             let is_gone = matches!(E::timeout(interval, server.changed()).await, Ok(Err(_)));
             if is_gone || self.raft.failure().is_some() {
                 // Not a failure if the member is being stopped.
-                if !self.raft.stop.is_stopped() {
+                if !self.raft.stop.is_stopped() && !self.raft.attempt.is_giving_up() {
                     // If Raft ended without an error, it has panicked.
                     let failure = self.raft.failure().unwrap_or_else(|| "it panicked".to_owned());
                     self.raft.stop.fail(FatalError::Engine(failure));

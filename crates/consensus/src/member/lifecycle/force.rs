@@ -31,7 +31,8 @@ use crate::member::replay;
 use crate::member::startup_workers::StartupWorkers;
 use crate::membership::{MemberChange, reconfigure};
 use crate::peers::messages::{
-    ENTRY_BLANK, ENTRY_COMMANDS, ENTRY_MEMBERSHIP, Entry, Membership, Payload, codec, membership,
+    ENTRY_BLANK, ENTRY_COMMANDS, ENTRY_MEMBERSHIP, Entry, Membership, Node, Payload, codec,
+    membership,
 };
 
 /// Makes this member the only one and returns the position of the entry that does so. None if it is the only one
@@ -71,7 +72,9 @@ pub(crate) async fn make_only_member(
     }
     let configured = membership::initial_nodes(&settings.initial_members).remove(&me);
     let node = membership.get_node(&me).cloned().or(configured).unwrap_or_default();
-    let alone = Membership::new(vec![BTreeSet::from([me])], BTreeMap::from([(me, node)]));
+    // The operator has chosen this data, so it serves even if it belonged to an unfinished restore.
+    let nodes = BTreeMap::from([(me, Node { is_in_attempt: false, ..node })]);
+    let alone = Membership::new(vec![BTreeSet::from([me])], nodes);
     let alone = alone.map_err(|error| StartError::Engine(error.to_string()))?;
     // A vote for itself in a new term keeps any other leader from writing the same positions.
     let term = log.vote().map_or(0, |vote| vote.term).max(last.term) + 1;

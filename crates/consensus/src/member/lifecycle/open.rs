@@ -75,10 +75,13 @@ pub(crate) fn open_log<E: Environment>(
             "the log ended in an incomplete write, as after a crash: removed that write, no action needed"
         );
     }
-    // Only the autopilot completes an attempt. With any other start, the operator has taken the restored data over.
+    // Only the autopilot waits for a majority. With any other start, the operator has taken the restored data over, so the
+    // attempt may end with a single voter.
     let has_autopilot = setup.settings.autopilot.is_some() && !setup.settings.force_new_cluster;
-    if !has_autopilot {
+    if setup.settings.force_new_cluster {
         directory.record_attempt(id, 0).map_err(disk_error)?;
+    } else if !has_autopilot && directory.is_in_attempt(id).map_err(disk_error)? {
+        directory.record_attempt(id, 1).map_err(disk_error)?;
     }
     if !has_autopilot || !matches!(state, State::Restoring { .. }) {
         directory.remove(&RESTORING).map_err(disk_error)?;

@@ -29,6 +29,8 @@ pub struct Bootstrap {
     pub bump_revision: u64,
     /// True to mark the history up to the current revision as compacted.
     pub mark_compacted: bool,
+    /// True for an automatic restore, which serves only once a majority of the initial members votes.
+    pub is_attempt: bool,
 }
 
 /// Reasons why a member's files could not be created.
@@ -59,12 +61,14 @@ pub fn bootstrap_member(
     initial: &dyn InitialState,
     bootstrap: Bootstrap,
 ) -> Result<(), BootstrapError> {
-    let Bootstrap { cluster, member, members, bump_revision, mark_compacted } = bootstrap;
+    let Bootstrap { cluster, member, members, bump_revision, mark_compacted, is_attempt } =
+        bootstrap;
     let voters = members.iter().map(|member| member.id.0).collect();
     if !members.iter().any(|other| other.id == member) {
         return Err(BootstrapError::NotAMember);
     }
-    let nodes = membership::initial_nodes(&members);
+    let mut nodes = membership::initial_nodes(&members);
+    membership::set_attempt(&mut nodes, is_attempt);
     let membership =
         Membership::new(vec![voters], nodes).map_err(|_| BootstrapError::NotAMember)?;
 

@@ -116,7 +116,7 @@ impl<E: Environment> Pilot<E> {
             holder_id: self.raft.id.0,
             removal: removal.unwrap_or_default(),
             cluster_id: self.raft.settings.cluster.0,
-            is_attempt_learner: self.is_attempt_learner(),
+            is_stranded: self.is_stranded(),
             ..JoinDeferral::default()
         }
     }

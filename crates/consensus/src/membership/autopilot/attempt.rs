@@ -1,74 +1,70 @@
 //! Gathers the facts about an automatic restore that has not ended, for [`Attempt`].
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+use std::time::Duration;
 
 use futures_util::future::join_all;
-use kvorum_policy::lifecycle::{Attempt, AttemptPeer, Part};
+use kvorum_policy::lifecycle::{Attempt, AttemptEnd, AttemptPeer};
 use kvorum_proto::peer::JoinReply;
 use kvorum_proto::peer::join_reply::Outcome;
-use kvorum_types::MemberId;
 
 use super::Pilot;
 use crate::environment::{Autopilot, Environment};
-
-/// The answers of the other members, by their peer URLs.
-pub(crate) type Answers = BTreeMap<Vec<String>, AttemptPeer>;
+use crate::peers::messages::{StoredMembership, membership};
 
 impl<E: Environment> Pilot<E> {
-    /// `answers` is empty unless the other members have just been asked.
-    pub(crate) fn attempt_facts(&self, answers: &Answers) -> Attempt {
-        let committed = self.raft.committed_membership();
-        let configs = committed.membership().get_joint_config().iter();
+    /// `answers` is None unless the other members have just been asked.
+    pub(crate) fn attempt_facts(
+        &self,
+        answers: Option<Vec<AttemptPeer>>,
+        leaderless_time: Duration,
+    ) -> Attempt {
+        let led = self.changes.committed_config();
         Attempt {
             quorum: self.raft.attempt.quorum() as usize,
             must_take_over: self.raft.attempt.must_take_over(),
-            committed_voter_count: configs.map(BTreeSet::len).min().unwrap_or(0),
-            part: self.part_in_attempt(answers),
+            end: self.attempt_end(),
+            led_voter_count: led.map(|it| membership::voters(it.membership()).count()),
             caught_up_count: self.ready_learners(&self.raft.reader.members()).count(),
-            peers: match answers.is_empty() {
-                true => vec![AttemptPeer::MayContinue],
-                false => answers.values().copied().collect(),
-            },
+            leaderless_time,
+            peers: answers.unwrap_or_else(|| vec![AttemptPeer::MayContinue]),
         }
     }
 
-    pub(super) fn is_attempt_learner(&self) -> bool {
-        self.part_in_attempt(&Answers::new()) == Part::Dispensable
-    }
-
-    /// [`Part::Majority`] if there is no attempt.
-    pub(crate) fn part_in_attempt(&self, answers: &Answers) -> Part {
-        let newest = self.raft.membership();
-        let configs = newest.membership().get_joint_config();
-        let smallest_count = configs.iter().map(BTreeSet::len).min().unwrap_or(0);
-        if smallest_count >= self.raft.attempt.quorum() as usize {
-            return Part::Majority;
-        }
-        let needs_me =
-            |voters: &&BTreeSet<u64>| voters.len() <= 2 && voters.contains(&self.raft.id.0);
-        let is_lost = |id: &u64| {
-            let answer = answers.get(&self.peers.addresses.of(MemberId(*id)));
-            matches!(answer, Some(AttemptPeer::Empty | AttemptPeer::OtherCluster))
+    pub(crate) fn attempt_end(&self) -> AttemptEnd {
+        // A member that has received nothing yet has an empty configuration, which is no end.
+        let is_end = |stored: &StoredMembership| {
+            stored.log_id().is_some() && !membership::is_attempt(stored.membership())
         };
-        match configs.iter().any(|voters| needs_me(&voters)) {
-            true => Part::Indispensable {
-                has_lost_partner: configs.iter().filter(needs_me).flatten().any(is_lost),
-            },
-            false => Part::Dispensable,
+        if !self.raft.attempt.is_pending() || is_end(&self.raft.committed_membership()) {
+            AttemptEnd::Committed
+        } else if is_end(&self.raft.membership()) {
+            AttemptEnd::Appended
+        } else {
+            AttemptEnd::Absent
         }
+    }
+
+    /// Appends the end of the attempt, if this member leads.
+    pub(crate) async fn end_attempt(&self) {
+        self.changes.end_attempt().await;
+    }
+
+    /// This member's answer as [`AttemptPeer::Stranded`].
+    pub(super) fn is_stranded(&self) -> bool {
+        self.attempt_end() == AttemptEnd::Absent && self.raft.leader().is_none()
     }
 
     /// Asks the other initial members, and the voters: a spare need not list those.
-    pub(crate) async fn ask_about_attempt(&self) -> Answers {
-        let Some(autopilot) = &self.raft.settings.autopilot else { return Answers::new() };
+    pub(crate) async fn ask_about_attempt(&self) -> Vec<AttemptPeer> {
+        let Some(autopilot) = &self.raft.settings.autopilot else { return Vec::new() };
         let listed = autopilot.listed.iter().filter(|(name, _)| **name != autopilot.name);
         let voters = self.raft.voters().into_iter().filter(|id| !self.raft.is_me(*id));
         let peers: BTreeSet<Vec<String>> = listed
             .map(|(_, urls)| urls.clone())
             .chain(voters.map(|id| self.peers.addresses.of(id)))
             .collect();
-        let answers = join_all(peers.iter().map(|urls| self.ask_peer(autopilot, urls))).await;
-        peers.into_iter().zip(answers).collect()
+        join_all(peers.iter().map(|urls| self.ask_peer(autopilot, urls))).await
     }
 
     async fn ask_peer(&self, autopilot: &Autopilot, urls: &[String]) -> AttemptPeer {
@@ -86,7 +82,7 @@ impl<E: Environment> Pilot<E> {
         match reply.outcome {
             Some(Outcome::Offer(_)) => AttemptPeer::Empty,
             Some(Outcome::Deferral(it)) if it.is_empty => AttemptPeer::Empty,
-            Some(Outcome::Deferral(it)) if it.is_attempt_learner => AttemptPeer::Learner,
+            Some(Outcome::Deferral(it)) if it.is_stranded => AttemptPeer::Stranded,
             Some(Outcome::Deferral(it))
                 if ![0, self.raft.settings.cluster.0].contains(&it.cluster_id) =>
             {

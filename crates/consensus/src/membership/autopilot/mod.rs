@@ -16,7 +16,7 @@
 
 mod address;
 mod announcements;
-pub(crate) mod attempt;
+mod attempt;
 mod joins;
 mod known_urls;
 mod maintenance;

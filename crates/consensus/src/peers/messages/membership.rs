@@ -35,6 +35,7 @@ pub(crate) fn encode(membership: &Membership) -> Bytes {
     let encoded = peer::Membership {
         configs: membership.get_joint_config().iter().map(voters).collect(),
         nodes: membership.nodes().map(node).collect(),
+        is_attempt: is_attempt(membership),
     };
     Bytes::from(encoded.encode_to_vec())
 }
@@ -46,15 +47,30 @@ pub(crate) fn decode(bytes: Bytes) -> Result<Membership, MembershipError> {
         return Err(MembershipError::NoVoters);
     }
     let configs = decoded.configs.into_iter().map(|it| BTreeSet::from_iter(it.ids)).collect();
-    let node = |peer::Node { id, peer_urls, name }| (id, Node { peer_urls, name });
+    let is_in_attempt = decoded.is_attempt;
+    let node = |peer::Node { id, peer_urls, name }| (id, Node { peer_urls, name, is_in_attempt });
     let nodes: BTreeMap<u64, Node> = decoded.nodes.into_iter().map(node).collect();
     Membership::new(configs, nodes).map_err(|_| MembershipError::UnknownVoter)
 }
 
 /// The nodes of a new cluster's first configuration.
 pub(crate) fn initial_nodes(members: &[InitialMember]) -> BTreeMap<u64, Node> {
-    let node = |it: &InitialMember| Node { peer_urls: it.peer_urls.clone(), name: it.name.clone() };
+    let node = |it: &InitialMember| Node {
+        peer_urls: it.peer_urls.clone(),
+        name: it.name.clone(),
+        is_in_attempt: false,
+    };
     members.iter().map(|member| (member.id.0, node(member))).collect()
+}
+
+/// True for the membership of an automatic restore that has not served yet.
+pub(crate) fn is_attempt(membership: &Membership) -> bool {
+    membership.nodes().any(|(_, node)| node.is_in_attempt)
+}
+
+/// Marks the nodes of a membership as those of an attempt, or of an ordinary cluster.
+pub(crate) fn set_attempt(nodes: &mut BTreeMap<u64, Node>, is_attempt: bool) {
+    nodes.values_mut().for_each(|node| node.is_in_attempt = is_attempt);
 }
 
 /// The voters and learners, without the witness.
@@ -90,7 +106,11 @@ mod tests {
     use super::*;
 
     fn node(name: &str) -> Node {
-        Node { peer_urls: vec![format!("http://{name}:2380")], name: name.to_owned() }
+        Node {
+            peer_urls: vec![format!("http://{name}:2380")],
+            name: name.to_owned(),
+            is_in_attempt: false,
+        }
     }
 
     #[test]
@@ -107,11 +127,24 @@ mod tests {
     }
 
     #[test]
+    fn only_the_membership_of_an_attempt_has_a_field_that_older_versions_lack() {
+        let encoded = |is_attempt| {
+            let mut nodes = BTreeMap::from([(1, Node::default())]);
+            set_attempt(&mut nodes, is_attempt);
+            encode(&Membership::new(vec![BTreeSet::from([1])], nodes).unwrap())
+        };
+        let ordinary = [0x0a, 3, 0x0a, 1, 1, 0x12, 2, 0x08, 1];
+        assert_eq!(encoded(false), &ordinary[..]);
+        assert_eq!(encoded(true), [&ordinary[..], &[0x18, 1]].concat());
+        assert!(is_attempt(&decode(encoded(true)).unwrap()));
+    }
+
+    #[test]
     fn invalid_memberships_are_refused() {
         assert!(matches!(decode(Bytes::from_static(&[0xff])), Err(MembershipError::Decode(_))));
         assert!(matches!(decode(Bytes::new()), Err(MembershipError::NoVoters)));
         let stranger =
-            peer::Membership { configs: vec![peer::Voters { ids: vec![7] }], nodes: vec![] };
+            peer::Membership { configs: vec![peer::Voters { ids: vec![7] }], ..Default::default() };
         let bytes = Bytes::from(stranger.encode_to_vec());
         assert!(matches!(decode(bytes), Err(MembershipError::UnknownVoter)));
     }

@@ -108,6 +108,9 @@ pub(crate) struct Node {
     pub(crate) peer_urls: Vec<String>,
     /// The member's name when the cluster was formed; empty if it joined later. For the witness, the id of its record.
     pub(crate) name: String,
+    /// True in the membership of an automatic restore that has not served yet. It is a fact about the whole membership, and is
+    /// kept in each node because Raft's membership has no other place for it.
+    pub(crate) is_in_attempt: bool,
 }
 
 /// Waits for an entry to reach this member's log.

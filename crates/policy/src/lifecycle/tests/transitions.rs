@@ -9,9 +9,9 @@ use kvorum_proto::peer::{BootstrapOffer, DiscoveredMember, Joined, ProbeReply, S
 
 use super::samples::*;
 use crate::lifecycle::{
-    Action, Answer, Attempt, AttemptPeer, BackupSource, Event, FirstStart, Flags, Force, ForceFlag,
-    MemberLists, OldAddress, Opened, Original, OtherCluster, Part, Pods, Refusals, Search, State,
-    decide,
+    Action, Answer, Attempt, AttemptEnd, AttemptPeer, BackupSource, Event, FirstStart, Flags,
+    Force, ForceFlag, MemberLists, OldAddress, Opened, Original, OtherCluster, Pods, Refusals,
+    Search, State, decide,
 };
 
 const HEAD: &str = "\
@@ -202,43 +202,56 @@ impl Table {
     }
 
     fn add_attempts(&mut self) {
-        use AttemptPeer::{Empty, Learner, MayContinue, OtherCluster};
+        use AttemptEnd::{Absent, Appended, Committed};
+        use AttemptPeer::{Empty, MayContinue, OtherCluster, Stranded};
         let first = |caught_up_count, peer| Attempt {
             quorum: 2,
             must_take_over: true,
-            committed_voter_count: 1,
-            part: Part::Indispensable { has_lost_partner: false },
+            end: Absent,
+            led_voter_count: Some(1),
             caught_up_count,
-            peers: vec![Learner, peer],
+            leaderless_time: seconds(0),
+            peers: vec![Stranded, peer],
         };
-        let later = |part, peer| Attempt { must_take_over: false, part, ..first(0, peer) };
-        let learner = |peer| later(Part::Dispensable, peer);
+        let leader = |count| Attempt {
+            must_take_over: false,
+            led_voter_count: Some(count),
+            ..first(0, Empty)
+        };
+        let leaderless = |time, peer| Attempt {
+            must_take_over: false,
+            led_voter_count: None,
+            leaderless_time: seconds(time),
+            ..first(0, peer)
+        };
         for (name, attempt) in [
             ("the first member is alone", first(0, Empty)),
             ("a majority has joined the first member", first(1, Empty)),
             ("a peer of the first member has joined another cluster", first(1, OtherCluster)),
-            ("the first member does not answer a learner", learner(MayContinue)),
-            ("the first member answers a learner that it is empty", learner(Empty)),
+            ("the leader is the only voter", leader(1)),
+            ("the leader has a majority of voters", leader(2)),
+            ("the leader has appended the end", Attempt { end: Appended, ..leader(2) }),
+            ("the end is committed", Attempt { end: Committed, ..leaderless(0, Empty) }),
+            ("no leader for a moment", leaderless(1, Empty)),
+            ("no leader for long, and a peer may continue", leaderless(60, MayContinue)),
+            ("no leader for long, and no peer can continue", leaderless(60, Empty)),
             (
-                "the first member is empty, and this one may have a vote",
-                later(Part::Majority, Empty),
+                "the same, and its log has the end",
+                Attempt { end: Appended, ..leaderless(60, Empty) },
             ),
-            (
-                "the other of two voters is empty, and no majority has its votes",
-                later(Part::Indispensable { has_lost_partner: true }, Empty),
-            ),
-            ("a majority votes", Attempt { committed_voter_count: 2, ..learner(Empty) }),
         ] {
             self.add(&format!("Attempt: {name}"), autopilot(), Event::Attempt(&attempt));
         }
+        let name = "Attempt: no peer can continue, and this member has no autopilot";
+        self.add(name, flags(), Event::Attempt(&leaderless(60, Empty)));
     }
 
     fn add_exits(&mut self) {
-        for (name, part) in [
-            ("its log may have writes of clients", Part::Majority),
-            ("it belongs to an automatic restore that has not served", Part::Dispensable),
+        for (name, end) in [
+            ("its log may have writes of clients", AttemptEnd::Appended),
+            ("it belongs to an automatic restore that has not served", AttemptEnd::Absent),
         ] {
-            self.add(&format!("Exiting: {name}"), autopilot(), Event::Exiting(part));
+            self.add(&format!("Exiting: {name}"), autopilot(), Event::Exiting(end));
         }
     }
 

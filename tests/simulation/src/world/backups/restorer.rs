@@ -133,8 +133,14 @@ impl Restorer {
         let fetched =
             self.settings().fetch(&self.location, decision, cluster, now, Arc::new(|_, _| {}));
         let Restored { state, bump, takeover } = fetched.map_err(|error| error.to_string())?;
-        let bootstrap =
-            Bootstrap { cluster, member, members, bump_revision: bump, mark_compacted: bump > 0 };
+        let bootstrap = Bootstrap {
+            cluster,
+            member,
+            members,
+            bump_revision: bump,
+            mark_compacted: bump > 0,
+            is_attempt: true,
+        };
         let Directory { disk, member_dir, wal_dir } =
             self.world.directory(self.id).expect("a run ends with its machine");
         let initial: &dyn InitialState = state.as_ref().map_or(&EmptyState, |state| state);

@@ -143,6 +143,48 @@ async fn a_restore_without_a_majority_takes_no_write_and_its_learner_blocks_no_s
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_learner_that_has_missed_the_end_of_a_restore_serves_in_a_cluster_that_has_shrunk() {
+    let file = HeldFile::new().await;
+    let mut cluster = file.begin_restore(4).await;
+    (1..3).for_each(|member| cluster.kill(member));
+    let _pipe = file.release();
+    wait_for_page(&cluster, 3, "/readyz", "serves once 3 members have caught up").await;
+    cluster.kill(3);
+    (1..3).for_each(|member| cluster.launch_with(member, &[]));
+    wait_for_readyz(&cluster, 2).await;
+
+    // The cluster shrinks to fewer voters than the attempt has needed, and promotes no other.
+    let id = cluster.endpoint(2).status().await.unwrap().header.unwrap().member_id;
+    (0..3).for_each(|member| cluster.kill(member));
+    (0..2).for_each(|member| cluster.launch_with(member, &["--autopilot-voters=1"]));
+    eventually("a removal", async || match cluster.endpoint(0).member_list().await {
+        Ok(list) if list.iter().all(|it| it.id != id) => Ok(()),
+        _ => Err(cluster.endpoint(0).member_remove(id).await),
+    })
+    .await;
+
+    cluster.launch_with(3, &["--autopilot-voters=1"]);
+    let value = eventually("a read", async || cluster.endpoint(3).get("last").await).await;
+    assert_eq!(value.as_deref(), Some("write"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_start_without_autopilot_ends_an_attempt_with_the_restored_data() {
+    let file = HeldFile::new().await;
+    let mut cluster = file.begin_restore(3).await;
+    (1..3).for_each(|member| cluster.kill(member));
+    let _pipe = file.release();
+    wait_for_page(&cluster, 0, "/readyz", "serves once 2 members have caught up").await;
+    cluster.kill(0);
+
+    let mut plain = Cluster::of(1).as_processes().prepare();
+    fs::create_dir_all(plain.data_dir(0)).unwrap();
+    fs::rename(cluster.data_dir(0), plain.data_dir(0)).unwrap();
+    plain.restart(0).await;
+    wait_for_data(&plain).await;
+}
+
 fn witness_records(location: &Path, cluster: u64) -> Vec<String> {
     let names = location.read_dir().unwrap().map(|it| it.unwrap().file_name());
     let names = names.filter_map(|name| name.into_string().ok());

@@ -1,9 +1,8 @@
 //! Takes a member of an automatic restore to the end of its attempt, or gives the attempt up.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use kvorum_policy::lifecycle::{Action, Event, Exit};
+use kvorum_policy::lifecycle::{Action, AttemptEnd, Event, Exit};
 
 use super::Lifecycle;
 use crate::environment::{Environment, FatalError};
@@ -15,14 +14,20 @@ impl<E: Environment> Lifecycle<E> {
     pub(super) async fn run_attempt(&self) -> Result<Exit, FatalError> {
         let attempt = &self.raft.attempt;
         let mut asks_at = self.raft.now() + self.raft.election_timeout();
+        let mut had_leader_at = self.raft.now();
         while attempt.is_pending() {
             // An answer counts only for the decision right after it.
-            let mut answers = BTreeMap::new();
+            let mut answers = None;
             if self.raft.now() >= asks_at {
-                answers = self.pilot.ask_about_attempt().await;
+                answers = Some(self.pilot.ask_about_attempt().await);
                 asks_at = self.raft.now() + self.raft.election_timeout();
             }
-            match self.decide(Event::Attempt(&self.pilot.attempt_facts(&answers))) {
+            if self.raft.leader().is_some() {
+                had_leader_at = self.raft.now();
+            }
+            let facts = self.pilot.attempt_facts(answers, self.raft.now() - had_leader_at);
+            match self.decide(Event::Attempt(&facts)) {
+                Action::EndAttempt => self.pilot.end_attempt().await,
                 Action::Serve => {
                     tracing::info!(
                         "autopilot: a majority of the initial members votes: serving clients"
@@ -77,12 +82,19 @@ impl<E: Environment> Lifecycle<E> {
 
     /// Marks the data as that of an interrupted restore, which the next start discards.
     pub(super) async fn give_attempt_up(&self) -> FatalError {
-        tracing::warn!(
-            "autopilot: this restore cannot be completed, and has served no client: starting again empty, no action needed"
-        );
         // An empty peer remembers who has called it, and forgets a caller once the caller's URL answers as empty. A call names
         // no URL, but this request does.
         self.pilot.ask_about_attempt().await;
+        // While Raft runs, a leader may still send the end of the attempt, and count on this member's copy of it. So Raft stops
+        // first, and the log is checked again. If it has the end now, the member starts again with its data.
+        self.raft.attempt.set_giving_up();
+        let has_stopped = self.raft.openraft.shutdown().await.is_ok();
+        if !has_stopped || self.pilot.attempt_end() != AttemptEnd::Absent {
+            return FatalError::NotAdmitted;
+        }
+        tracing::warn!(
+            "autopilot: this restore cannot be completed, and has served no client: starting again empty, no action needed"
+        );
         let directory = self.directory.clone();
         match self.transfers.run(move || directory.write(&RESTORING, &())).await.flatten() {
             Ok(()) => FatalError::NotAdmitted,

@@ -10,7 +10,6 @@ use openraft::async_runtime::Select2;
 use super::Lifecycle;
 use crate::environment::{Environment, FatalError};
 use crate::member::lifecycle::files::formats::{OUTDATED, REMOVED, Removal, UNUSABLE};
-use crate::membership::autopilot::attempt::Answers;
 
 /// The interval for checking whether all requests for changes of members are answered.
 const ANSWER_INTERVAL: Duration = Duration::from_millis(5);
@@ -81,8 +80,7 @@ impl<E: Environment> Lifecycle<E> {
 
     /// Records the state in which the member exits, and returns the error for its program.
     async fn exit(&self, exit: Exit) -> FatalError {
-        let part = self.pilot.part_in_attempt(&Answers::new());
-        let exit = match self.decide(Event::Exiting(part)) {
+        let exit = match self.decide(Event::Exiting(self.pilot.attempt_end())) {
             Action::Exit(instead) => instead,
             _ => exit,
         };
