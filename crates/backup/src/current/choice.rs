@@ -239,7 +239,7 @@ pub(super) mod tests {
     use kvorum_types::ClusterId;
 
     use super::*;
-    use crate::current::timelines::tests::{cluster, from, id};
+    use crate::current::timelines::tests::{cluster, from, id, succession};
     use crate::current::{Current, Start};
     use crate::name::Object;
     use crate::name::tests::full;
@@ -377,6 +377,25 @@ pub(super) mod tests {
             }
             let (found, ..) = location.find(&Choice::Current, Target::Time(15), 1000).unwrap();
             assert_eq!(found.id, id(1), "{notes:?}");
+        }
+    }
+
+    #[test]
+    fn a_second_choice_of_the_current_timeline_undoes_a_mistaken_one() {
+        // Two rollbacks, both to a state of the first cluster.
+        let timelines = [
+            cluster(1, [10, 20], &[]),
+            cluster(2, [30, 40], &[from(1, 15)]),
+            cluster(3, [50, 60], &[from(1, 10)]),
+        ];
+        let before = succession(&timelines).record().unwrap();
+        for mistaken in [id(1), id(2)] {
+            let mut record = before.clone();
+            for chosen in [mistaken, id(3)] {
+                let location = Timelines::of(timelines.to_vec(), Some(record));
+                record = location.record_for(Current::of(chosen), Some(chosen));
+            }
+            assert_eq!(record, before, "{mistaken}");
         }
     }
 

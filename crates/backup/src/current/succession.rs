@@ -81,13 +81,13 @@ impl Timelines {
         }
     }
 
-    /// The operator's choice replaces its relatives and its ancestors. Those that were current after it come last, so that a
-    /// mistaken `set-current` does not hold the times before the chosen timeline once it is corrected.
+    /// The operator's choice replaces its relatives and its ancestors. The succession keeps its order, as a ring that now begins
+    /// at the chosen timeline. So a second `set-current` undoes a mistaken one.
     fn replaced_by_command(&self, chosen: TimelineId) -> Vec<TimelineId> {
         let mut replaced = self.replaced_with(chosen);
         let place = replaced.iter().position(|id| *id == chosen).unwrap_or(0);
-        let later: Vec<TimelineId> = replaced.drain(..place).collect();
-        for id in self.ancestry(chosen).chain(later) {
+        replaced.rotate_left(place);
+        for id in self.ancestry(chosen) {
             if !replaced.contains(&id) {
                 replaced.push(id);
             }

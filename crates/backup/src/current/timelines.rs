@@ -73,9 +73,13 @@ impl Timelines {
         self.timelines.iter().find(|timeline| timeline.id == id)
     }
 
-    /// Writes a record that follows the listed one, and reads it back. Fails if another has been written meanwhile.
+    /// Writes a record that follows the listed one, and reads it back. Fails if another timeline has been made current
+    /// since the listing, which may be as old as a whole restore.
     pub fn replace_record(&self, location: &Location, record: &Record) -> Result<(), Error> {
-        self.stored.replace(location, record)?;
+        // Two records with one number would leave the location without a usable record.
+        if Stored::read(location)?.sequence() == self.stored.sequence() {
+            self.stored.replace(location, record)?;
+        }
         let stored = Stored::read(location)?;
         // A restored cluster may have added its history to the record meanwhile.
         let is_same = |read: &Record| {
@@ -167,9 +171,12 @@ fn refuse_folder_of_timeline(location: &Location) -> Result<(), Error> {
 
 #[cfg(test)]
 pub(crate) mod tests {
+    use std::sync::Arc;
+
     use kvorum_types::ClusterId;
 
     use super::*;
+    use crate::location::tests::Memory;
     use crate::name::tests::{changes, full};
 
     pub(crate) fn id(cluster: u64) -> TimelineId {
@@ -198,6 +205,19 @@ pub(crate) mod tests {
             record = Some(location.record_for(Current::of(timeline.id), Some(timeline.id)));
         }
         Timelines::of(timelines.to_vec(), record)
+    }
+
+    #[test]
+    fn a_record_from_an_outdated_listing_is_not_written() {
+        let location = Location::of_store("memory", Arc::new(Memory::default()));
+        let outdated = Timelines::read(&location).unwrap();
+        let make_current = |cluster| {
+            outdated.replace_record(&location, &outdated.record_for(Current::of(id(cluster)), None))
+        };
+        make_current(1).unwrap();
+        assert!(make_current(2).is_err());
+        let stored = Stored::read(&location).unwrap();
+        assert_eq!(stored.record().unwrap().unwrap().current, Current::of(id(1)));
     }
 
     #[test]

@@ -8,9 +8,8 @@ use kvorum_machine::{Leadership, Pin, RestoredFrom};
 use kvorum_mvcc::Read as _;
 
 use super::source::{Event, UploadOptions};
-use crate::current::Stored;
+use crate::current::{Record, Stored};
 use crate::error::Error;
-use crate::location::Location;
 use crate::name::{Object, Point, TimelineId};
 use crate::note::Note;
 use crate::plan::is_past;
@@ -26,6 +25,8 @@ pub(super) struct Branches {
     origin: Option<RestoredFrom>,
     /// Those in use, the newest first.
     timelines: Vec<Timeline>,
+    /// None if the location has no usable record of the current timeline.
+    record: Option<Record>,
 }
 
 /// The relation of a timeline to a cluster. It is the same history if the cluster has been through all that the timeline holds.
@@ -54,13 +55,14 @@ impl Branches {
         let mut timelines: Vec<Timeline> = timelines.collect::<Result<_, _>>()?;
         timelines
             .retain(|timeline| timeline.end().is_some() || timeline.leaders().next().is_some());
-        Ok(Branches { first, origin, timelines })
+        let record = Stored::read(location)?.record().ok().flatten().cloned();
+        Ok(Branches { first, origin, timelines, record })
     }
 
     /// The timeline that a state continues. None if it has diverged from all, or may have. `now` is in seconds since the Unix epoch.
     pub(super) fn own(&self, pin: &Pin, now: u64) -> Option<Timeline> {
         if self.timelines.is_empty() {
-            return Some(Timeline::new(self.first, Vec::new(), Vec::new()));
+            return Some(self.new_timeline(self.first));
         }
         let same = self.timelines.iter().find(|timeline| relation(pin, timeline) == Relation::Same);
         // A branch whose leader cannot be checked may be an abandoned one. Version 0.3.0 always continued the newest.
@@ -78,22 +80,23 @@ impl Branches {
     }
 
     /// A timeline for a cluster that has diverged from all. It does not become current: the original may run, or come back.
-    ///
-    /// It never takes the name of a deleted timeline, whose recorded end would hide it from restores.
-    pub(super) fn begin(&self, location: &Location) -> Result<Timeline, Error> {
-        let stored = Stored::read(location)?;
-        let record = stored.record().ok().flatten();
+    pub(super) fn begin(&self) -> Timeline {
         let last = self.timelines.first().map_or(self.first, |timeline| timeline.id);
         tracing::warn!(
             folder = %last,
             "the backups hold changes that this cluster lacks, as after reverted disks or beside a clone: continuing in a \
              new timeline; run `kvorumctl doctor`"
         );
-        let mut id = TimelineId { history: last.history.wrapping_add(1), ..last };
-        while record.is_some_and(|record| record.mentions(id)) {
+        self.new_timeline(TimelineId { history: last.history.wrapping_add(1), ..last })
+    }
+
+    /// A timeline without a folder, with the first free name from `id` on. The name of a deleted timeline is not free while the
+    /// record has it, because the recorded end would hide the new timeline from restores.
+    fn new_timeline(&self, mut id: TimelineId) -> Timeline {
+        while self.record.as_ref().is_some_and(|record| record.mentions(id)) {
             id.history = id.history.wrapping_add(1);
         }
-        Ok(Timeline::new(id, Vec::new(), Vec::new()))
+        Timeline::new(id, Vec::new(), Vec::new())
     }
 
     /// The state from which a timeline was restored. For a branch, that is the beginning of the one before it.

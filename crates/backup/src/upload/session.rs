@@ -87,7 +87,7 @@ impl Session {
         }
         let own = branches.own(&pin, source.unix_seconds());
         drop(pin);
-        let timeline = own.map_or_else(|| branches.begin(location), Ok)?;
+        let timeline = own.unwrap_or_else(|| branches.begin());
         // Notes of this version would change what follows from those of older versions.
         Timelines::read_beside(location, Some(&timeline))?.store_derived_record(location)?;
         let timeline = claim(options, timeline, leader)?;

@@ -195,6 +195,28 @@ async fn a_new_timeline_does_not_hide_behind_the_recorded_end_of_a_deleted_one()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_old_disk_does_not_upload_under_the_name_of_its_pruned_timeline() {
+    let folder = Folder::new();
+    let mut old = folder.processes(1).start().await;
+    let pruned = save_owner(&old, "old").await;
+    old.stop(0).await;
+    let mut successor = folder.processes(1).prepare();
+    tokio::task::block_in_place(|| restore(&successor, Path::new(&folder.url()), &["--as-heir"]));
+    successor.restart(0).await;
+    save_owner(&successor, "successor").await;
+    successor.kill(0);
+    std::fs::remove_dir_all(folder.path().join(&pruned)).unwrap();
+
+    old.restart(0).await;
+    let newest = save_owner(&old, "newest").await;
+    assert_ne!(newest, pruned);
+    old.stop(0).await;
+    old.restart(0).await;
+    assert_eq!(save_owner(&old, "restarted").await, newest);
+    assert!(folder.refusal(&[]).contains("the location is ambiguous"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_forced_member_begins_one_timeline_and_keeps_it_over_a_restart() {
     let folder = Folder::new();
     let mut cluster = folder.processes(3).start().await;
