@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::io::{BufRead, BufReader, pipe};
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
+use std::process::{Command, Output, Stdio};
 use std::time::{Duration, UNIX_EPOCH};
 
 use kvorum_client::prefix_request;
@@ -44,15 +44,20 @@ async fn count_old(endpoint: &Endpoint) -> usize {
     found.iter().filter(|it| it.value == "old").count()
 }
 
-/// Compacts all history while the undo waits for the reader of its output. Returns its standard error.
-async fn undo_with_compaction(cluster: &Cluster, flags: &str) -> String {
+/// Compacts all history while the undo waits for the reader of its output. Returns the number of its later lines, and its end.
+async fn run_with_compaction(cluster: &Cluster, flags: &str) -> (usize, Output) {
     let mut child = undo_command(cluster, flags).stdout(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
     lines.next().unwrap().unwrap();
     let endpoint = cluster.endpoint(0);
     endpoint.compact(revision(&endpoint).await).await.unwrap();
-    assert!(lines.count() < MANY);
-    let output = child.wait_with_output().unwrap();
+    (lines.count(), child.wait_with_output().unwrap())
+}
+
+/// The standard error of an undo that a compaction ends.
+async fn undo_with_compaction(cluster: &Cluster, flags: &str) -> String {
+    let (line_count, output) = run_with_compaction(cluster, flags).await;
+    assert!(line_count < MANY);
     assert_eq!(output.status.code(), Some(1));
     String::from_utf8(output.stderr).unwrap()
 }
@@ -309,16 +314,21 @@ async fn under_a_quota_an_undo_deletes_first_and_continues_past_a_refused_key() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_compaction_during_the_deletes_of_an_undo_loses_no_value_that_was_read() {
+async fn a_compaction_during_the_deletes_of_an_undo_loses_no_earlier_value() {
     let cluster = Cluster::of(1).in_memory().start().await;
     let endpoint = cluster.endpoint(0);
-    // This key comes before those that the undo deletes.
-    endpoint.put("p/-", "old").await.unwrap();
+    // One key comes before those that the undo deletes, and one after them.
+    for key in ["p/-", "p/z"] {
+        endpoint.put(key, "old").await.unwrap();
+    }
     let flags = format!("--to {} --delete-newer", revision(&endpoint).await);
-    endpoint.delete("p/-").await.unwrap();
+    for key in ["p/-", "p/z"] {
+        endpoint.delete(key).await.unwrap();
+    }
     put_many(&endpoint, "new").await;
-    let error = undo_with_compaction(&cluster, &flags).await;
-    assert_eq!(count_old(&endpoint).await, 1, "{error}");
+    let (_, output) = run_with_compaction(&cluster, &flags).await;
+    assert_eq!(keys(&endpoint).await, "p/-=old p/z=old ");
+    assert!(output.status.success(), "{output:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

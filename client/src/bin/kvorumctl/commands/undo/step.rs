@@ -67,18 +67,40 @@ impl Outcome {
     }
 }
 
-/// A key that differs from its earlier state.
+/// A key that differs from its earlier state. It owns its bytes, so that a waiting step keeps no page of a listing in memory.
 pub struct Step {
     pub key: Bytes,
-    was: Option<KeyValue>,
-    is: Option<KeyValue>,
+    was: Option<Earlier>,
+    is: Option<Present>,
+}
+
+/// The state to bring back.
+struct Earlier {
+    value: Bytes,
+    lease: i64,
+}
+
+/// The state that was listed.
+struct Present {
+    mod_revision: i64,
+    /// True if only the lease differs.
+    has_earlier_value: bool,
 }
 
 impl Step {
     pub fn between(was: Option<KeyValue>, is: Option<KeyValue>) -> Option<Step> {
         let content = |it: &Option<KeyValue>| it.as_ref().map(|it| (it.value.clone(), it.lease));
-        let key = was.as_ref().or(is.as_ref())?.key.clone();
-        (content(&was) != content(&is)).then_some(Step { key, was, is })
+        if content(&was) == content(&is) {
+            return None;
+        }
+        let key = Bytes::copy_from_slice(&was.as_ref().or(is.as_ref())?.key);
+        let is = is.map(|is| Present {
+            mod_revision: is.mod_revision,
+            has_earlier_value: was.as_ref().is_some_and(|was| was.value == is.value),
+        });
+        let was =
+            was.map(|it| Earlier { value: Bytes::copy_from_slice(&it.value), lease: it.lease });
+        Some(Step { key, was, is })
     }
 
     /// True if the key was created since.
@@ -86,9 +108,9 @@ impl Step {
         self.was.is_none()
     }
 
-    /// The memory that its key and values take.
+    /// The memory that it takes.
     pub fn bytes(&self) -> usize {
-        self.key.len() + self.was.iter().chain(&self.is).map(|it| it.value.len()).sum::<usize>()
+        size_of::<Step>() + self.key.len() + self.was.as_ref().map_or(0, |was| was.value.len())
     }
 
     pub async fn run(&self, client: &Client, options: Options) -> Result<Outcome, Error> {
@@ -161,7 +183,7 @@ impl Step {
         }
         let outcome = match &self.is {
             // Its owner has written it again under a new lease, or an earlier undo has.
-            Some(is) if is.value == was.value => Outcome::Same,
+            Some(is) if is.has_earlier_value => Outcome::Same,
             _ if options.drops_leases => Outcome::WithoutLease,
             _ => Outcome::LeaseGone,
         };

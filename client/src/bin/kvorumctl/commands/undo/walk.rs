@@ -19,8 +19,10 @@ use crate::output::Printer;
 /// The number of writes in flight.
 const WRITES_MAX: usize = 32;
 
-/// The most bytes of keys and values that wait for the deletes, and of refused ones that wait for a second try. Further steps are
-/// taken, or reported, at once.
+/// The most bytes of steps that are planned before the first of them is taken, if the undo deletes keys.
+const PLAN_BYTES_MAX: usize = 64 << 20;
+
+/// The most bytes of refused steps that wait for a second try. Further ones are reported at once.
 const POSTPONED_BYTES_MAX: usize = 64 << 20;
 
 /// The steps of one undo.
@@ -58,41 +60,40 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// Walks both listings to their ends. With deletes, the other steps wait in memory until those are done.
+    /// Walks both listings to their ends: it plans some steps, takes them, and repeats that.
     ///
-    /// The waiting steps are taken even if the walk fails: after a compaction, nothing else has their values.
-    pub async fn run(&mut self, earlier: Listing, present: Listing) -> Result {
-        let mut waiting = Vec::new();
-        let walked = self.walk(earlier, present, &mut waiting).await;
-        while !waiting.is_empty() {
-            self.take_steps(waiting.drain(..waiting.len().min(WRITES_MAX)).collect()).await?;
-        }
-        walked
-    }
-
-    async fn walk(
-        &mut self,
-        mut earlier: Listing,
-        mut present: Listing,
-        waiting: &mut Vec<Step>,
-    ) -> Result {
-        let deletes_first = self.options.writes && self.options.deletes_newer;
-        let mut waiting_bytes = 0;
-        let mut steps = Vec::new();
+    /// An undo that deletes keys plans as many steps as it can. A compaction may end the listings at any moment, and the deletes
+    /// alone would leave the prefix with neither its earlier keys nor its newer ones.
+    pub async fn run(&mut self, mut earlier: Listing, mut present: Listing) -> Result {
+        let deletes = self.options.writes && self.options.deletes_newer;
+        let mut plan = Vec::new();
+        let mut plan_bytes = 0;
         while let Some((was, is)) = listing::next_pair(&mut earlier, &mut present).await? {
             let Some(step) = Step::between(was, is) else { continue };
-            if deletes_first && !step.is_newer() && waiting_bytes < POSTPONED_BYTES_MAX {
-                waiting_bytes += step.bytes();
-                waiting.push(step);
-                continue;
-            }
-            steps.push(step);
-            // All of them end before the next page is read, so none waits unpolled for its deadline.
-            if steps.len() == WRITES_MAX {
-                self.take_steps(std::mem::take(&mut steps)).await?;
+            plan_bytes += step.bytes();
+            plan.push(step);
+            let is_full =
+                if deletes { plan_bytes >= PLAN_BYTES_MAX } else { plan.len() == WRITES_MAX };
+            if is_full {
+                self.take_plan(std::mem::take(&mut plan), deletes).await?;
+                plan_bytes = 0;
             }
         }
-        self.take_steps(steps).await
+        self.take_plan(plan, deletes).await
+    }
+
+    /// The deletes come first, because the earlier keys may fit a quota only without the newer ones. All steps end before the
+    /// next page is read, so none waits unpolled for its deadline.
+    async fn take_plan(&mut self, plan: Vec<Step>, deletes: bool) -> Result {
+        let (first, others): (Vec<_>, Vec<_>) =
+            plan.into_iter().partition(|step| deletes && step.is_newer());
+        for steps in [first, others] {
+            let mut steps = steps.into_iter().peekable();
+            while steps.peek().is_some() {
+                self.take_steps(steps.by_ref().take(WRITES_MAX).collect()).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Tries the refused steps once more.
