@@ -15,7 +15,7 @@ use super::monitor::{LocalMember, Monitor};
 /// The longest time between two rounds.
 const ROUND_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The restore is checked in one of so many rounds, since that lists the whole location.
+/// A restore that would work is checked again in one of so many rounds, since that lists the whole location.
 const RESTORE_ROUNDS: u32 = 5;
 
 pub(super) struct Checks {
@@ -120,7 +120,8 @@ impl Checks {
         }
     }
 
-    /// False if the next round has to repeat it: the cluster has no backups of its own yet, or a request has failed.
+    /// False if the next round has to repeat it: the cluster has no backups of its own yet, or the restore would fail. So
+    /// the finding ends soon after the operator has repaired its cause.
     fn check_restore(&self) -> bool {
         let Some(location) = &self.restore_from else { return true };
         let LocalMember { config, status, clock, .. } = &*self.local;
@@ -142,6 +143,6 @@ impl Checks {
         let checked = restore.and_then(|restore| restore.check(location, own, now));
         let obstacle = checked.as_ref().err().map(ToString::to_string).unwrap_or_default();
         status.update(|state| state.restore_obstacle = obstacle);
-        !matches!(checked, Err(Error::Request(_)))
+        checked.is_ok()
     }
 }

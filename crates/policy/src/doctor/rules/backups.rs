@@ -214,9 +214,10 @@ fn check_location(member: &Member, location: &LocationState, findings: &mut Find
         let LocationState { url, folder, .. } = location;
         let remedy = match folder.is_empty() {
             true => "correct the flags; kvorum snapshot list URL shows the clusters".to_owned(),
+            // Whether another timeline should become current depends on facts that `backup-not-current` weighs.
             false => format!(
-                "its backups are at --restore-from {url}, in timeline {folder}: make that current with kvorum snapshot \
-                 set-current {url} --backup-cluster {folder}, and remove --backup-cluster and --restore-ignore"
+                "first follow any other finding about the backups. If there is none, set --restore-from {url}, where this \
+                 cluster has timeline {folder}, and remove --backup-cluster and --restore-ignore"
             ),
         };
         findings.add(Warning, "restore-stuck", Some(member), evidence, remedy);

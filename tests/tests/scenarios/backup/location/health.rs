@@ -170,7 +170,7 @@ async fn a_restore_from_a_location_that_the_cluster_has_left_is_a_finding() {
     old.save(&old.cluster(1, |_| {}).start().await).await;
     let mut cluster = Cluster::of(1).as_processes().autopilot().prepare();
     launch(&mut cluster, 0, Some(&new), &["--restore-from", &old.url()]);
-    wait_for_doctor(&cluster, &format!("its backups are at --restore-from {}", new.url())).await;
+    wait_for_doctor(&cluster, &format!("set --restore-from {}", new.url())).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
