@@ -23,6 +23,7 @@ use std::time::Duration;
 
 use super::action::{Action, Exit, Wait};
 use super::flags::Flags;
+use super::state::State;
 
 /// The number of election timeouts without a leader after which a member may give up. The voters can elect one in that time.
 const LEADERLESS_ELECTIONS: u32 = 3;
@@ -74,32 +75,37 @@ pub enum AttemptPeer {
 impl AttemptEnd {
     /// The step of a member that has to exit for any reason. Data without a write of a client is not worth keeping, for example
     /// as `removed` or `outdated`. It would only block the next attempt, because no restore begins while a member has data.
-    pub(super) fn decide_at_exit(self, flags: &Flags) -> Action {
-        match self.allows_giving_up(flags) {
+    pub(super) fn decide_at_exit(self, state: &State, flags: &Flags) -> Action {
+        match self == AttemptEnd::Absent && is_automatic(state, flags) {
             true => Action::Exit(Exit::AttemptLost),
             false => Action::Continue,
         }
     }
+}
 
-    /// Only the autopilot repeats a restore, so a member without it keeps its data.
-    fn allows_giving_up(self, flags: &Flags) -> bool {
-        self == AttemptEnd::Absent && flags.has_autopilot
-    }
+/// False if the operator has taken the restored data over, by a force or by a start without autopilot. Such a member waits for
+/// no majority, and keeps its data.
+fn is_automatic(state: &State, flags: &Flags) -> bool {
+    flags.has_autopilot && *state != State::Forced
 }
 
 impl Attempt {
-    pub(super) fn decide(&self, flags: &Flags) -> Action {
-        let has_majority = self.led_voter_count.is_some_and(|count| count >= self.quorum);
-        if self.end == AttemptEnd::Committed {
-            Action::Serve
-        } else if self.end.allows_giving_up(flags) && self.is_lost(flags) {
-            Action::Exit(Exit::AttemptLost)
-        } else if self.must_take_over && 1 + self.caught_up_count >= self.quorum {
-            Action::TakeOver
-        } else if !self.must_take_over && self.end == AttemptEnd::Absent && has_majority {
-            Action::EndAttempt
-        } else {
-            Action::Wait(Wait::ForRestoreQuorum(self.quorum))
+    pub(super) fn decide(&self, state: &State, flags: &Flags) -> Action {
+        let is_automatic = is_automatic(state, flags);
+        let quorum = if is_automatic { self.quorum } else { 1 };
+        let has_quorum = self.led_voter_count.is_some_and(|count| count >= quorum);
+        match self.end {
+            AttemptEnd::Committed => Action::Serve,
+            AttemptEnd::Absent if is_automatic && self.is_lost(flags) => {
+                Action::Exit(Exit::AttemptLost)
+            }
+            AttemptEnd::Absent if self.must_take_over && 1 + self.caught_up_count >= quorum => {
+                Action::TakeOver
+            }
+            AttemptEnd::Absent if !self.must_take_over && has_quorum => Action::EndAttempt,
+            AttemptEnd::Absent | AttemptEnd::Appended => {
+                Action::Wait(Wait::ForRestoreQuorum(self.quorum))
+            }
         }
     }
 

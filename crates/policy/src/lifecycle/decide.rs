@@ -26,10 +26,12 @@ pub fn decide(state: &State, flags: &Flags, event: Event<'_>) -> Action {
                 false => Action::Exit(Exit::NotAlone),
             }
         }
-        Event::Attempt(attempt) if *state == State::Member => attempt.decide(flags),
+        Event::Attempt(attempt) if matches!(state, State::Member | State::Forced) => {
+            attempt.decide(state, flags)
+        }
         Event::Refusals(refusals) if is_first_start || is_restart => refusals.decide(flags),
         Event::Exiting(end) if is_first_start || *state == State::Member => {
-            end.decide_at_exit(flags)
+            end.decide_at_exit(state, flags)
         }
         _ => Action::Continue,
     }

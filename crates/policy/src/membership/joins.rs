@@ -45,6 +45,8 @@ pub enum Deferral {
         /// The cluster of the data.
         former: ClusterId,
     },
+    /// The cluster is the attempt of an automatic restore, and the newcomer's version would serve clients in it.
+    OlderVersion,
     /// The cluster has as many members as newcomers can add.
     TooManyMembers,
     /// This predecessor still answers.
@@ -72,6 +74,10 @@ impl Deferral {
             Deferral::OtherCluster { own, former } => format!(
                 "it is in cluster {own}, and this member's data is of cluster {former}: move the data directory away to join"
             ),
+            Deferral::OlderVersion => {
+                "it is restoring the cluster, which needs version 0.5.0 on a majority of the members: upgrade this member"
+                    .to_owned()
+            }
             Deferral::TooManyMembers => format!("the cluster has {MEMBERS_MAX} members already"),
             Deferral::Duplicate(member) => {
                 format!("{}, and runs: stop one of the two, or rename it", conflict(member))
@@ -99,6 +105,12 @@ pub fn check_request(newcomer: &Newcomer, own: ClusterId) -> Result<(), Deferral
         Some(former) if former != own => Err(Deferral::OtherCluster { own, former }),
         Some(_) | None => Ok(()),
     }
+}
+
+/// Refuses a request to join the attempt of an automatic restore from a version that does not know attempts. Such a member
+/// would accept writes that are lost if the attempt is given up, and would then block the next attempt. It can join afterwards.
+pub fn check_attempt(newcomer: &Newcomer, is_attempt: bool) -> Result<(), Deferral> {
+    if is_attempt && !newcomer.knows_attempts { Err(Deferral::OlderVersion) } else { Ok(()) }
 }
 
 /// The change that lists a newcomer, in one entry.
@@ -185,6 +197,14 @@ mod tests {
         }
         let full = vec![member("a", "1"); MEMBERS_MAX];
         assert_eq!(plan(full, &newcomer("c", "3")).err(), Some(Deferral::TooManyMembers));
+    }
+
+    #[test]
+    fn an_older_version_joins_a_restored_cluster_only_after_the_attempt() {
+        let older = newcomer("a", "1");
+        let newer = Newcomer { knows_attempts: true, ..older.clone() };
+        assert!(matches!(check_attempt(&older, true), Err(Deferral::OlderVersion)));
+        assert!(check_attempt(&older, false).is_ok() && check_attempt(&newer, true).is_ok());
     }
 
     #[test]

@@ -1475,6 +1475,9 @@ pub struct Newcomer {
     /// It is to be an observer, so it inherits no vote.
     #[prost(bool, tag = "7")]
     pub is_observer: bool,
+    /// Since version 0.5.0: it refuses clients while its cluster is the attempt of an automatic restore.
+    #[prost(bool, tag = "8")]
+    pub knows_attempts: bool,
 }
 /// The ids in a data directory; 0 if they cannot be read.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

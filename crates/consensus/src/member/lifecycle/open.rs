@@ -75,14 +75,8 @@ pub(crate) fn open_log<E: Environment>(
             "the log ended in an incomplete write, as after a crash: removed that write, no action needed"
         );
     }
-    // Only the autopilot waits for a majority. With any other start, the operator has taken the restored data over, so the
-    // attempt may end with a single voter.
+    // Only the autopilot repeats a restore. With any other start, the operator has taken the restored data over.
     let has_autopilot = setup.settings.autopilot.is_some() && !setup.settings.force_new_cluster;
-    if setup.settings.force_new_cluster {
-        directory.record_attempt(id, 0).map_err(disk_error)?;
-    } else if !has_autopilot && directory.is_in_attempt(id).map_err(disk_error)? {
-        directory.record_attempt(id, 1).map_err(disk_error)?;
-    }
     if !has_autopilot || !matches!(state, State::Restoring { .. }) {
         directory.remove(&RESTORING).map_err(disk_error)?;
     }
@@ -125,6 +119,12 @@ pub(crate) fn check_not_removed(machine: &Machine, me: MemberId) -> Result<(), S
     } else {
         Ok(())
     }
+}
+
+/// True if the state has not applied the end of the attempt of an automatic restore.
+pub(crate) fn is_in_attempt(machine: &Machine) -> bool {
+    let applied = machine.membership().and_then(|(_, it)| membership::decode(it).ok());
+    applied.is_some_and(|it| membership::is_attempt(&it))
 }
 
 /// Records that a member continues alone, from its own data. It forgets the URLs of its former peers, because it may be a

@@ -90,7 +90,8 @@ pub(crate) async fn start<E: Environment>(
     let raft = build_raft::<E>(&setup, &parts, peer_list, &machine, &mut startup).await?;
     let components = Arc::new(assemble(&setup, parts, Arc::new(raft)));
     let transfers = components.snapshots.transfers.clone();
-    let saver = Saver::load(directory, components.pilot.clone(), transfers);
+    let saver =
+        Saver::load(directory, components.pilot.clone(), transfers, open::is_in_attempt(&machine));
     let saver = saver.map_err(disk_error)?;
     let workers = build_workers(&components, startup, machine, maintainer);
     let lifecycle = Lifecycle::new(&components.changes, &saver, state);

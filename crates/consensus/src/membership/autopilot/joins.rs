@@ -40,6 +40,7 @@ impl<E: Environment> Pilot<E> {
             return Ok(Outcome::Deferral(self.answer_announcement(newcomer)));
         }
         joins::check_request(newcomer, self.raft.settings.cluster)?;
+        joins::check_attempt(newcomer, self.raft.attempt.is_pending())?;
         // A restore may be given up, and its members must then not keep each other in it. So only its leader confirms a listing.
         let leads = self.raft.leader().is_some_and(|id| self.raft.is_me(id));
         let may_confirm = leads || !self.raft.attempt.is_pending();

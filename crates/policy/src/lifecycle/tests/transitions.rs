@@ -242,6 +242,8 @@ impl Table {
         ] {
             self.add(&format!("Attempt: {name}"), autopilot(), Event::Attempt(&attempt));
         }
+        let name = "Attempt: the leader is the only voter, and has no autopilot";
+        self.add(name, flags(), Event::Attempt(&leader(1)));
         let name = "Attempt: no peer can continue, and this member has no autopilot";
         self.add(name, flags(), Event::Attempt(&leaderless(60, Empty)));
     }

@@ -170,19 +170,40 @@ async fn a_learner_that_has_missed_the_end_of_a_restore_serves_in_a_cluster_that
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_start_without_autopilot_ends_an_attempt_with_the_restored_data() {
+async fn a_leader_whose_record_of_the_attempt_is_damaged_still_ends_it_for_the_others() {
     let file = HeldFile::new().await;
-    let mut cluster = file.begin_restore(3).await;
+    let mut cluster = file.begin_restore(4).await;
     (1..3).for_each(|member| cluster.kill(member));
     let _pipe = file.release();
-    wait_for_page(&cluster, 0, "/readyz", "serves once 2 members have caught up").await;
+    wait_for_page(&cluster, 3, "/readyz", "serves once 3 members have caught up").await;
     cluster.kill(0);
+    // A takeover has nothing to record for a file, and only removes this marker.
+    fs::remove_file(cluster.data_dir(0).join("member/restoring")).unwrap();
+    fs::write(cluster.data_dir(0).join("member/lifecycle"), "damaged").unwrap();
+    (0..3).for_each(|member| cluster.launch_with(member, &[]));
+    wait_for_data(&cluster).await;
+}
 
-    let mut plain = Cluster::of(1).as_processes().prepare();
-    fs::create_dir_all(plain.data_dir(0)).unwrap();
-    fs::rename(cluster.data_dir(0), plain.data_dir(0)).unwrap();
-    plain.restart(0).await;
-    wait_for_data(&plain).await;
+#[tokio::test(flavor = "multi_thread")]
+async fn a_force_or_a_start_without_autopilot_ends_an_attempt_with_the_restored_data() {
+    for is_forced in [false, true] {
+        let file = HeldFile::new().await;
+        let mut cluster = file.begin_restore(3).await;
+        (1..3).for_each(|member| cluster.kill(member));
+        let _pipe = file.release();
+        wait_for_page(&cluster, 0, "/readyz", "serves once 2 members have caught up").await;
+        cluster.kill(0);
+
+        let builder = Cluster::of(1).as_processes();
+        let mut alone = match is_forced {
+            true => builder.autopilot().flags(["--force-new-cluster"]).prepare(),
+            false => builder.prepare(),
+        };
+        fs::create_dir_all(alone.data_dir(0)).unwrap();
+        fs::rename(cluster.data_dir(0), alone.data_dir(0)).unwrap();
+        alone.restart(0).await;
+        wait_for_data(&alone).await;
+    }
 }
 
 fn witness_records(location: &Path, cluster: u64) -> Vec<String> {

@@ -143,12 +143,6 @@ impl Directory {
         }
     }
 
-    /// True if the member with this id belongs to an attempt. The first member has its file `restoring` before its record.
-    pub(crate) fn is_in_attempt(&self, member: MemberId) -> io::Result<bool> {
-        let record = self.read(&LIFECYCLE)?.filter(|record| record.member == member);
-        Ok(record.is_some_and(|record| record.attempt_quorum > 0) || self.has(&RESTORING)?)
-    }
-
     /// Deletes the data of an attempt to restore. It has served no client.
     pub(crate) fn discard_restore(&self) -> io::Result<()> {
         // A restore writes its log under the saved id. Another log is on a volume that was missing then.

@@ -34,6 +34,7 @@ impl<E: Environment> Saver<E> {
         directory: Directory,
         pilot: Arc<Pilot<E>>,
         transfers: Transfers,
+        is_state_in_attempt: bool,
     ) -> io::Result<Saver<E>> {
         let raft = &pilot.raft;
         let record = directory.read(&LIFECYCLE)?.filter(|record| record.member == raft.id);
@@ -42,7 +43,9 @@ impl<E: Environment> Saver<E> {
         let known_urls = directory.read(&KNOWN_URLS)?.unwrap_or_default();
         let must_take_over = directory.has(&RESTORING)?;
         raft.attempt.set_must_take_over(must_take_over);
-        raft.attempt.set_quorum(record.attempt_quorum.max(must_take_over.into()));
+        // The log decides when an attempt ends. The record has the quorum, and speaks for a member without a log. If the record
+        // is damaged, one voter is enough, but the attempt still has to be ended, because the other members wait for that.
+        raft.attempt.set_quorum(record.attempt_quorum.max(is_state_in_attempt.into()));
         raft.peers.refusals.split_peers.lock().clone_from(&record.split_peers);
         raft.peers.refusals.forced_peers.lock().clone_from(&forced_peers);
         pilot.known_urls.lock().clone_from(&known_urls);

@@ -147,6 +147,7 @@ impl<'a, H: Host> Searcher<'a, H> {
             peer_urls,
             former: self.former,
             duplicate_millis: u64::try_from(duplicate_time.as_millis()).unwrap_or(u64::MAX),
+            knows_attempts: true,
             ..Newcomer::default()
         }
     }
