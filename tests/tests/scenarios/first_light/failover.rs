@@ -6,6 +6,7 @@ use kvorum_testkit::{Cluster, Registers, eventually, seed};
 use tonic::Request;
 
 use crate::first_light::api::*;
+use crate::first_light::leaderless::leave_alone;
 
 /// The number of attempts to pause a leader until one answers the read that waits for it.
 const PAUSES_MAX: usize = 10;
@@ -98,20 +99,10 @@ async fn a_member_without_a_majority_serves_old_data_to_those_who_accept_it() {
         if found.count == 1 { Ok(()) } else { Err(found) }
     })
     .await;
-    cluster.kill(0);
-    cluster.kill(1);
-    // The member notices the loss within one or two election timeouts.
-    let require_leader = || {
-        let mut request = Request::new(serializable.clone());
-        request.metadata_mut().insert("hasleader", "true".parse().unwrap());
-        request
-    };
-    let refusal =
-        eventually("no leader", async || match endpoint.kv().range(require_leader()).await {
-            Ok(found) => Err(found),
-            Err(status) => Ok(status),
-        })
-        .await;
+    leave_alone(&mut cluster, 2).await;
+    let mut requires_leader = Request::new(serializable.clone());
+    requires_leader.metadata_mut().insert("hasleader", "true".parse().unwrap());
+    let refusal = endpoint.kv().range(requires_leader).await.unwrap_err();
     assert_eq!((refusal.code(), refusal.message()), (Code::Unavailable, "etcdserver: no leader"));
     let status = endpoint.status().await.unwrap();
     assert_eq!((status.leader, status.errors), (0, vec!["etcdserver: no leader".to_owned()]));

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use kvorum_proto::api::etcdserverpb::CompactionRequest;
 use kvorum_proto::api::etcdserverpb::kv_client::KvClient;
+use kvorum_proto::api::etcdserverpb::{CompactionRequest, WatchCreateRequest};
 use kvorum_testkit::{Cluster, Endpoint, eventually};
 use tonic::transport::Channel;
 use tonic::{Request, Streaming};
@@ -38,17 +38,23 @@ async fn three_members() -> Cluster {
     Cluster::of(3).configure(configure).start().await
 }
 
-/// Kills the other members, and waits until this one has noticed.
-async fn leave_alone(cluster: &mut Cluster, member: usize) {
+/// Kills the other two members, and waits until this one has had no leader for three election timeouts.
+///
+/// Its first report of no leader is not enough. A member that was short of CPU time may still have to read the last messages of
+/// the others, which bring the leader back for one election timeout.
+pub(super) async fn leave_alone(cluster: &mut Cluster, member: usize) {
+    let endpoint = cluster.endpoint(member);
+    let mut stream = eventually("a watch with a leader", async || {
+        let mut stream = endpoint.watch_with(|call| *call = hasleader("true", ()));
+        stream.create(WatchCreateRequest { key: "unused".into(), ..Default::default() }).await;
+        stream.next().await.map(|_| stream)
+    })
+    .await;
     for other in (0..3).filter(|other| *other != member) {
         cluster.kill(other);
     }
-    let endpoint = cluster.endpoint(member);
-    eventually("no leader", async || match endpoint.status().await.unwrap().leader {
-        0 => Ok(()),
-        leader => Err(leader),
-    })
-    .await;
+    let end = stream.end().await.expect("the stream ends with an error");
+    assert_eq!(end.message(), NO_LEADER);
 }
 
 #[tokio::test(flavor = "multi_thread")]

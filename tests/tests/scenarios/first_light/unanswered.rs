@@ -11,6 +11,7 @@ use tokio::task::{JoinHandle, JoinSet};
 
 use crate::first_light::api::*;
 use crate::first_light::clock::HandClock;
+use crate::first_light::leaderless::leave_alone;
 
 const TIMED_OUT: &str = "etcdserver: request timed out";
 const LEADER_FAILED: &str =
@@ -96,13 +97,7 @@ async fn writes_after_the_loss_of_the_leader_name_the_connection() {
     let clock = HandClock::running();
     let mut cluster = members(3, &clock).start().await;
     let endpoint = cluster.endpoint(0);
-    cluster.kill(1);
-    cluster.kill(2);
-    eventually("no leader", async || match endpoint.status().await.unwrap().leader {
-        0 => Ok(()),
-        leader => Err(leader),
-    })
-    .await;
+    leave_alone(&mut cluster, 0).await;
     let seen = clock.requests();
     let (writes, reads) = (writes(&endpoint), reads(&endpoint));
     clock.has_seen(seen + (writes.len() + reads.len()) as u64).await;
