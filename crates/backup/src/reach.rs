@@ -34,6 +34,11 @@ impl Reach {
             || self.passed_at.is_none_or(|at| now >= at + QUIET_INTERVAL)
     }
 
+    /// True if the backups were behind when this round began.
+    pub fn is_behind(&self) -> bool {
+        self.is_behind
+    }
+
     /// Takes the result of a test.
     pub fn record(&mut self, has_passed: bool, now: Duration) {
         self.failure_count = if has_passed { 0 } else { self.failure_count.saturating_add(1) };

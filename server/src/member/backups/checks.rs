@@ -78,7 +78,12 @@ impl Checks {
             if is_due {
                 location.check(&member.status().id.to_string())?;
             }
-            TimelineId::parse(&state.folder).map_or(Ok(()), |folder| location.check_folder(folder))
+            match TimelineId::parse(&state.folder) {
+                Some(folder) => location.check_folder(folder),
+                // The uploader names its timeline only once it could read and write there.
+                None if reach.is_behind() => location.check_folders_of(member.status().cluster),
+                None => Ok(()),
+            }
         };
         let error = match check() {
             Err(Error::Cancelled) => return,

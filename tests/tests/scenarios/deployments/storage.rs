@@ -2,7 +2,7 @@
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
@@ -38,6 +38,22 @@ fn start_after_mount(node: &mut Node, command: &str, variables: &[&str]) -> (Pro
     let place =
         ["unshare", "--mount", "--map-root-user", "sh", "-c", &script, dir.to_str().unwrap()];
     start(node, &place, variables)
+}
+
+/// Starts a member that backs up to `backups` of the node. Also returns the folder of its timeline, as soon as that exists.
+async fn start_with_backups(node: &mut Node) -> (Process, Client, PathBuf) {
+    let location = node.path("backups");
+    fs::create_dir_all(&location).unwrap();
+    let url = format!("KVORUM_BACKUP_URL=file://{}", location.display());
+    // In a user namespace, modes hold for root too.
+    let (process, client) =
+        start(node, &["unshare", "--user"], &[&url, "KVORUM_BACKUP_INTERVAL=100ms"]);
+    let folder = eventually("the cluster's folder", async || {
+        let mut paths = location.read_dir().unwrap().flatten().map(|it| it.path());
+        paths.find(|it| it.is_dir()).ok_or("none")
+    })
+    .await;
+    (process, client, folder)
 }
 
 /// Waits for a finding, and returns its evidence.
@@ -167,22 +183,7 @@ async fn a_start_that_the_sandbox_of_a_unit_prevents_says_so() {
 #[cfg_attr(not(target_os = "linux"), ignore = "needs namespaces")]
 async fn a_member_that_cannot_write_to_the_folder_of_its_backups_is_reported_until_it_can() {
     let mut node = Node::new();
-    let location = node.path("backups");
-    fs::create_dir(&location).unwrap();
-    let url = format!("KVORUM_BACKUP_URL=file://{}", location.display());
-    // In a user namespace, modes hold for root too.
-    let (_process, client) =
-        start(&mut node, &["unshare", "--user"], &[&url, "KVORUM_BACKUP_INTERVAL=100ms"]);
-    let folder = eventually("the cluster's folder", async || {
-        location
-            .read_dir()
-            .unwrap()
-            .flatten()
-            .map(|it| it.path())
-            .find(|it| it.is_dir())
-            .ok_or("none")
-    })
-    .await;
+    let (_process, client, folder) = start_with_backups(&mut node).await;
     set_mode(&folder, 0o500);
     assert!(evidence(&client, "backup-no-access").await.contains("Permission denied"));
     set_mode(&folder, 0o700);
@@ -191,6 +192,23 @@ async fn a_member_that_cannot_write_to_the_folder_of_its_backups_is_reported_unt
         findings.into_iter().find(|it| it.kind == "backup-no-access").map_or(Ok(()), Err)
     })
     .await;
+}
+
+/// Regression: the check took the folder's name from the uploader, which names none while it cannot open its timeline.
+#[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs namespaces")]
+async fn a_member_that_starts_without_access_to_the_folder_of_its_backups_is_reported() {
+    let mut node = Node::new();
+    let (process, _, folder) = start_with_backups(&mut node).await;
+    process.kill();
+    // As if the service had another user now, who may only read the folder, or not even that.
+    for mode in [0o500, 0o000] {
+        set_mode(&folder, mode);
+        let (process, client, _) = start_with_backups(&mut node).await;
+        assert!(evidence(&client, "backup-no-access").await.contains("Permission denied"));
+        process.kill();
+    }
+    set_mode(&folder, 0o700);
 }
 
 #[tokio::test(flavor = "multi_thread")]
