@@ -19,5 +19,5 @@ pub(crate) use self::calls::CallError;
 pub(crate) use self::connections::{Peer, Peers, ROUNDS_MAX};
 pub(crate) use self::greeting::Greeter;
 pub(crate) use self::history::OwnHistory;
-pub(crate) use self::pipe::{Accepted, GreetingTx, Rx, Tx};
+pub(crate) use self::pipe::{Accepted, GreetingTx, Rx, StatelessRx, Tx};
 pub(crate) use self::refusals::Refusal;

@@ -9,7 +9,7 @@ use kvorum_types::MemberId;
 
 use super::greeting::{self, Greeter};
 use super::runs::{ControlConnection, OpenedBy, Run};
-use crate::environment::{Channel, Environment, PipeRx, PipeTx, Transport};
+use crate::environment::{Channel, Environment, PipeRx, PipeTx, Removed, Transport};
 
 /// The sending half of a connection in an environment.
 pub(crate) type Tx<E> = GreetingTx<<<E as Environment>::Transport as Transport>::Tx>;
@@ -147,6 +147,30 @@ impl<Rx: PipeRx> PipeRx for GreetingRx<Rx> {
         };
         self.check(&message)?.map_err(refused)?;
         Ok(Some(message))
+    }
+}
+
+/// The receiving half of a connection of a member that has lost its state. That member has no history to compare, so it reads
+/// only the refusal in a greeting. The error contains a [`Removed`] if its own cluster has removed it, which is final.
+pub(crate) struct StatelessRx<Rx>(pub(crate) Rx);
+
+impl<Rx: PipeRx> PipeRx for StatelessRx<Rx> {
+    async fn receive(&mut self) -> io::Result<Option<Bytes>> {
+        self.receive_with_progress(|_| ()).await
+    }
+
+    async fn receive_with_progress(
+        &mut self,
+        on_part: impl FnMut(usize) + Send,
+    ) -> io::Result<Option<Bytes>> {
+        let Some(message) = self.0.receive_with_progress(on_part).await? else { return Ok(None) };
+        match greeting::of(&message)?.map(|greeting| greeting.refusal()) {
+            None | Some(Refusal::Unspecified) => Ok(Some(message)),
+            Some(Refusal::Removed) => {
+                Err(io::Error::new(io::ErrorKind::ConnectionRefused, Removed))
+            }
+            Some(refusal) => Err(refused(refusal)),
+        }
     }
 }
 

@@ -14,19 +14,21 @@ use kvorum_types::{MemberId, Position};
 use kvorum_wal::Log;
 
 use crate::environment::{
-    Channel, Clock, Environment, FatalError, MemberSetup, Notifier, StartError, Stop, Transport,
+    Channel, Clock, Environment, FatalError, MemberSetup, Notifier, Removed, StartError, Stop,
+    Transport,
 };
 use crate::member::lifecycle::{Directory, open};
 use crate::member::replay;
 use crate::member::startup_workers::StartupWorkers;
-use crate::peers::Addresses;
 use crate::peers::messages::{Entry, Membership, Payload, membership};
+use crate::peers::{Addresses, StatelessRx};
 use crate::storage::{Incoming, Transfers, checkpoints, refuse, snapshot_receive};
 
 /// The number of times all members are asked before the start fails.
 const ROUNDS_MAX: u32 = 10;
 
-/// Fetches a snapshot from another member and makes it one of this member's checkpoints.
+/// Fetches a snapshot from another member and makes it one of this member's checkpoints. A member that was removed meanwhile
+/// gets none, and fails with [`StartError::Removed`], so that the autopilot joins it anew.
 pub(crate) async fn fetch<E: Environment>(
     setup: &MemberSetup<E::Transport>,
     purged: u64,
@@ -58,7 +60,10 @@ pub(crate) async fn fetch<E: Environment>(
     };
     replay::scan(log, log.first_index().unwrap_or(u64::MAX), startup, visit).await?;
     let fetching = fetch_from_any::<E>(setup, purged, &addresses, &transfers);
-    let at = startup.drive(fetching).await.flatten().map_err(no_snapshot)?;
+    let at = match startup.drive(fetching).await.flatten() {
+        Err(error) if Removed::is_in(&error) => return Err(StartError::Removed),
+        fetched => fetched.map_err(no_snapshot)?,
+    };
     truncate_conflicting_end(log, at, startup).await.map_err(no_snapshot)?;
     startup.checkpointer = None;
     Ok(())
@@ -128,6 +133,7 @@ async fn fetch_from_any<E: Environment>(
         for id in others.iter().copied() {
             match fetch_from::<E>(setup, id, addresses, purged, transfers).await {
                 Ok(position) => return Ok(position),
+                Err(error) if Removed::is_in(&error) => return Err(error),
                 Err(error) => {
                     if let Some(suppressed) = transfers.warnings.pass(&format!("{id}: {error}")) {
                         tracing::warn!(
@@ -160,7 +166,8 @@ async fn fetch_from<E: Environment>(
     transfers: &Transfers,
 ) -> io::Result<Position> {
     let urls = addresses.of(from);
-    let (mut tx, mut rx) = setup.transport.connect(from, &urls, Channel::Snapshot).await?;
+    let (mut tx, rx) = setup.transport.connect(from, &urls, Channel::Snapshot).await?;
+    let mut rx = StatelessRx(rx);
     let header = snapshot_receive::request::<E::Runtime>(&mut tx, &mut rx, purged).await?;
     // An older snapshot would leave a gap between the state and the first entry of the log.
     if header.index < purged {
