@@ -147,11 +147,17 @@ impl World {
         }
     }
 
-    /// A cluster with autopilot has its machines already.
+    /// A cluster with autopilot has its machines already, and the remedy is to run them. The doctor names only those that are members.
     async fn add_voter(&self, has_autopilot: bool) {
         if !has_autopilot {
             self.count_fault("remedy: add voters");
-            self.grow(false, RULES).await;
+            return self.grow(false, RULES).await;
+        }
+        let members = self.roster();
+        for id in self.machines().into_iter().filter(|id| !self.is_running(*id)) {
+            if members.iter().all(|member| self.member_id(id) != Some(member.id)) {
+                self.resume_or_start(id);
+            }
         }
     }
 
