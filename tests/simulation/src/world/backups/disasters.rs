@@ -26,6 +26,9 @@ const WATCHED_HEARTBEATS: u32 = 3;
 const INTERRUPTED_MAX: u64 = 2;
 const FAULTS_MAX: u64 = 3;
 
+/// The number of election timeouts for which a fault waits for the takeover of a restore that has begun.
+const TAKEOVER_ELECTIONS: u32 = 4;
+
 /// The number of watches, and of election timeouts, within which the new cluster has to serve.
 const RECOVERY_WATCHES: u32 = 6;
 const RECOVERY_ELECTIONS: u32 = 200;
@@ -135,12 +138,34 @@ impl World {
             while self.now() < deadline && !is_due() {
                 self.sleep(LOOK).await;
             }
+            if self.random(3) == 0 {
+                self.wipe_learners_at_takeover().await;
+            }
             for _ in 0..=self.random(FAULTS_MAX) {
                 self.sleep(self.elections_up_to(2)).await;
                 self.interrupt_restore().await;
             }
         }
         self.end();
+    }
+
+    /// Wipes the learners just before the leader promotes the first of them, so that it may give a vote to a member that is gone.
+    /// That moment is too short for a fault at a random time.
+    async fn wipe_learners_at_takeover(&self) {
+        let count = self.state().backups.takeover_count;
+        let deadline = self.now() + nanos(TAKEOVER_ELECTIONS * self.profile().election_timeout);
+        while self.state().backups.takeover_count == count {
+            if self.now() >= deadline {
+                return;
+            }
+            self.sleep(LOOK / 10).await;
+        }
+        let Some(leader) = self.leader().filter(|_| !self.has_majority()) else { return };
+        self.note_fault("backups: learners wiped at the takeover", leader);
+        for id in self.machines().into_iter().filter(|id| *id != leader) {
+            self.empty_disk(id);
+            self.start(id);
+        }
     }
 
     async fn interrupt_restore(&self) {

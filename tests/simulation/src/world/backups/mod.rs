@@ -55,6 +55,8 @@ pub(super) struct Backups {
     named_cluster: Option<ClusterId>,
     /// The number of automatic restores that have begun.
     restore_count: u64,
+    /// The number of those that have taken the location over.
+    takeover_count: u64,
     /// True if the last look of an empty member has found the bucket ambiguous.
     is_ambiguous: bool,
 }

@@ -160,6 +160,7 @@ impl Restorer {
             self.world.unix_seconds(),
         ) {
             Ok(_) => {
+                self.world.state().backups.takeover_count += 1;
                 self.world.note_fault("backups: taken over", format_args!("{:?}", attempt.source));
                 self.check_silence("a restore takes over", attempt.decided_at, began_at);
                 expected.inspect(|claim| self.check_source(attempt.source, claim));
