@@ -1,7 +1,7 @@
 //! The disk of the machine, accessed through its file system.
 
 use std::fmt;
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, IoSlice};
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::panic::RefUnwindSafe;
@@ -9,10 +9,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustix::fs::{FlockOperation, StatVfs};
+use rustix::fs::StatVfs;
 use rustix::io::Errno;
 
-use crate::{Disk, DiskFile, DiskLock, LockError, OpenMode, UNKNOWN_BYTES, platform};
+use crate::{Disk, DiskFile, DiskLock, FileLock, LockError, OpenMode, UNKNOWN_BYTES, platform};
 
 /// Only the owner may access files and directories, because they hold the data of clients.
 const FILE_MODE: u32 = 0o600;
@@ -172,11 +172,10 @@ impl Disk for RealDisk {
         let mut options = OpenOptions::new();
         options.read(true).write(true).create(true).truncate(false).mode(FILE_MODE);
         let file = options.open(path).map_err(failed)?;
-        // The lock belongs to this open file, not to the process, so a second one in this process is refused as well.
-        match rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive) {
-            Ok(()) => Ok(Box::new(RealLock { _file: file })),
-            Err(Errno::WOULDBLOCK) => Err(LockError::Held { path: path.to_owned() }),
-            Err(error) => Err(failed(error.into())),
+        match FileLock::try_exclusive(file) {
+            Ok(lock) => Ok(Box::new(lock)),
+            Err(TryLockError::WouldBlock) => Err(LockError::Held { path: path.to_owned() }),
+            Err(TryLockError::Error(error)) => Err(failed(error)),
         }
     }
 }
@@ -189,13 +188,6 @@ fn available_bytes(numbers: &StatVfs) -> u64 {
     }
     numbers.f_bavail.saturating_mul(numbers.f_frsize)
 }
-
-/// The kernel releases the lock when the file is closed.
-struct RealLock {
-    _file: File,
-}
-
-impl DiskLock for RealLock {}
 
 struct RealFile {
     file: File,

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use kvorum_consensus::{Fact, Inspection, last_wal_dir};
-use kvorum_disk::{Disk, LockError, RealDisk};
+use kvorum_disk::{Disk, FileLock, LockError, RealDisk};
 use kvorum_etcd_data::database_in;
 use kvorum_policy::lifecycle::{Action, Event, Exit, Flags, ForceFlag, State, decide};
 use kvorum_types::Position;
@@ -81,7 +81,7 @@ pub(crate) async fn forget(settings: &ForgetSettings) -> Result<(), Failure> {
 /// reading a long log keeps no member from starting.
 fn is_locked(path: &Path) -> bool {
     File::open(path)
-        .is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
+        .is_ok_and(|file| matches!(FileLock::try_shared(file), Err(TryLockError::WouldBlock)))
 }
 
 /// The directories of a member. Refuses the paths that would wrongly look like an empty member.

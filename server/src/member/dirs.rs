@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_consensus::Directory;
-use kvorum_disk::{Disk, DiskLock, LockError};
+use kvorum_disk::{Disk, DiskLock, FileLock, LockError};
 use tokio::time::{Instant, sleep};
 
 use super::error::{StartError, unusable};
@@ -61,22 +61,15 @@ impl Dirs {
     pub(crate) fn try_lock_log(&self) -> Result<Option<Box<dyn DiskLock>>, LockError> {
         let is_separate = !self.wal.starts_with(&self.data);
         let Some(dir) = File::open(&self.wal).ok().filter(|_| is_separate) else { return Ok(None) };
-        match dir.try_lock() {
-            Ok(()) => Ok(Some(Box::new(LockedDir { _dir: dir }))),
+        match FileLock::try_exclusive(dir) {
+            Ok(lock) => Ok(Some(Box::new(lock))),
             Err(TryLockError::WouldBlock) => Err(LockError::Held { path: self.wal.clone() }),
             Err(TryLockError::Error(_)) => Ok(None),
         }
     }
 }
 
-struct LockedDir {
-    _dir: File,
-}
-
-impl DiskLock for LockedDir {}
-
-/// Takes a lock, retrying for [`LOCK_TIME_MAX`]. It may still be held for a moment by a member that is stopping, or by
-/// a child that this process has just forked and that has not started its own program yet.
+/// Takes a lock, retrying for [`LOCK_TIME_MAX`]. It may still be held for a moment by a member that is stopping.
 async fn retry<T>(take: impl Fn() -> Result<T, LockError>) -> Result<T, LockError> {
     let deadline = Instant::now() + LOCK_TIME_MAX;
     loop {

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use kvorum_consensus::{Bootstrap, bootstrap_member, clear_member_dir};
-use kvorum_disk::{Disk, DiskLock, RealDisk};
+use kvorum_disk::{Disk, DiskLock, FileLock, RealDisk};
 use kvorum_machine::InitialState;
 
 use crate::config::RestoreArguments;
@@ -30,8 +30,8 @@ pub(crate) struct Staging {
     created: Vec<PathBuf>,
     /// Runs once the member's files are complete. The member may start only if it succeeds.
     last_step: Option<LastStep>,
-    /// Keeps a second restore out of the data directory.
-    _lock: File,
+    /// Keeps a second restore out of the data directory. None if the file system cannot lock a directory.
+    _lock: Option<FileLock>,
     _member_locks: Vec<Box<dyn DiskLock>>,
 }
 
@@ -90,11 +90,14 @@ impl Staging {
         let mut created = vec![member_dir.clone(), data_dir.to_owned()];
         created.retain(|dir| !dir.exists());
         disk.create_dir_all(data_dir)?;
-        let lock = File::open(data_dir)?;
-        // Some network file systems cannot lock a directory, which is no reason to refuse a restore.
-        if let Err(TryLockError::WouldBlock) = lock.try_lock() {
-            return Err(io::Error::other("another restore is running there"));
-        }
+        let lock = match FileLock::try_exclusive(File::open(data_dir)?) {
+            Ok(lock) => Some(lock),
+            Err(TryLockError::WouldBlock) => {
+                return Err(io::Error::other("another restore is running there"));
+            }
+            // Some network file systems cannot lock a directory, which is no reason to refuse a restore.
+            Err(TryLockError::Error(_)) => None,
+        };
         leftovers::clear(dirs)?;
         disk.create_dir_all(&member_dir)?;
         clear_member_dir(&disk, &member_dir)?;

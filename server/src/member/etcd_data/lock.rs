@@ -1,14 +1,14 @@
 //! The lock of an etcd's database: a running etcd holds it, and none starts while it is held here.
 
-use std::fs::File;
+use std::fs::{File, TryLockError};
 use std::io;
 use std::path::Path;
 
-use rustix::fs::{FlockOperation, flock};
+use kvorum_disk::FileLock;
 
 /// Holds the lock until it is dropped.
 pub(crate) struct DatabaseLock(
-    #[expect(dead_code, reason = "closing the file ends the lock")] Option<File>,
+    #[expect(dead_code, reason = "dropping the field ends the lock")] Option<FileLock>,
 );
 
 impl DatabaseLock {
@@ -20,11 +20,11 @@ impl DatabaseLock {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(DatabaseLock(None)),
             Err(error) => return Err(error),
         };
-        match flock(&file, FlockOperation::NonBlockingLockShared) {
-            Ok(()) => Ok(DatabaseLock(Some(file))),
-            Err(rustix::io::Errno::WOULDBLOCK) => Err(io::ErrorKind::WouldBlock.into()),
+        match FileLock::try_shared(file) {
+            Ok(lock) => Ok(DatabaseLock(Some(lock))),
+            Err(TryLockError::WouldBlock) => Err(io::ErrorKind::WouldBlock.into()),
             // Some network file systems have no locks.
-            Err(_) => Ok(DatabaseLock(None)),
+            Err(TryLockError::Error(_)) => Ok(DatabaseLock(None)),
         }
     }
 }
