@@ -41,6 +41,25 @@ tests:
             exp_annotations:
               summary: The backup location lacks the newest changes.
               description: The newest saved revision of a is 10m 0s old. The leader's log has the cause.
+  - name: the timeline of the uploader is not current, also after the leader has changed
+    interval: 5m
+    input_series:
+      - series: 'kvorum_backup_timeline_conflict{job="a", instance="1"}'
+        values: '0 0 1 0 0'
+      - series: 'kvorum_backup_timeline_conflict{job="a", instance="2"}'
+        values: '0 0 0 1 1'
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: KvorumBackupTimelineConflict
+      - eval_time: 20m
+        alertname: KvorumBackupTimelineConflict
+        exp_alerts:
+          - exp_labels: {job: a, severity: warning}
+            exp_annotations:
+              summary: A restore from the backup location would wait for an operator, or take another timeline.
+              description: >-
+                The timeline of a is not the current one, or the location is ambiguous. `kvorumctl doctor` prints the command
+                that settles it.
   - name: a member is behind the one that has committed the most
     interval: 1m
     input_series:

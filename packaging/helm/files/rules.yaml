@@ -26,6 +26,19 @@ groups:
           description: >-
             The newest saved revision of {{ $labels.job }} is {{ $value | humanizeDuration }} old. The leader's log has the cause.
 
+      - alert: KvorumBackupTimelineConflict
+        # The uploads still succeed then, so KvorumBackupBehind stays silent.
+        expr: |
+          max by (job) (kvorum_backup_timeline_conflict) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: A restore from the backup location would wait for an operator, or take another timeline.
+          description: >-
+            The timeline of {{ $labels.job }} is not the current one, or the location is ambiguous. `kvorumctl doctor` prints the
+            command that settles it.
+
       - alert: KvorumWitnessHeld
         expr: |
           kvorum_witness_held > 0
