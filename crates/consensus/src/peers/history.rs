@@ -36,6 +36,10 @@ pub(crate) struct History {
 }
 
 impl History {
+    pub(crate) fn new(applied: Option<Position>, leaderships: Vec<Leadership>) -> History {
+        History { applied, leaderships }
+    }
+
     /// True if no single history has both this one and `other`.
     pub(crate) fn has_split_from(&self, other: &History) -> bool {
         let differs = |this: &History, that: &History| {

@@ -18,6 +18,6 @@ pub(crate) use self::append_progress::AppendProgress;
 pub(crate) use self::calls::CallError;
 pub(crate) use self::connections::{Peer, Peers, ROUNDS_MAX};
 pub(crate) use self::greeting::Greeter;
-pub(crate) use self::history::OwnHistory;
-pub(crate) use self::pipe::{Accepted, GreetingTx, Rx, StatelessRx, Tx};
+pub(crate) use self::history::{History, OwnHistory};
+pub(crate) use self::pipe::{Accepted, GreetingTx, Rx, StatelessRx, Tx, refusal_in};
 pub(crate) use self::refusals::Refusal;

@@ -8,6 +8,7 @@ use kvorum_proto::peer::greeting::Refusal;
 use kvorum_types::MemberId;
 
 use super::greeting::{self, Greeter};
+use super::history::History;
 use super::runs::{ControlConnection, OpenedBy, Run};
 use crate::environment::{Channel, Environment, PipeRx, PipeTx, Removed, Transport};
 
@@ -150,9 +151,13 @@ impl<Rx: PipeRx> PipeRx for GreetingRx<Rx> {
     }
 }
 
-/// The receiving half of a connection of a member that has lost its state. That member has no history to compare, so it reads
-/// only the refusal in a greeting. The error contains a [`Removed`] if its own cluster has removed it, which is final.
-pub(crate) struct StatelessRx<Rx>(pub(crate) Rx);
+/// The receiving half of a connection of a member that has lost its state. It fails if the peer has another history, or
+/// refuses this member; [`refusal_in`] tells which.
+pub(crate) struct StatelessRx<Rx> {
+    pub(crate) inner: Rx,
+    /// The history that the member's log still shows.
+    pub(crate) history: History,
+}
 
 impl<Rx: PipeRx> PipeRx for StatelessRx<Rx> {
     async fn receive(&mut self) -> io::Result<Option<Bytes>> {
@@ -163,23 +168,38 @@ impl<Rx: PipeRx> PipeRx for StatelessRx<Rx> {
         &mut self,
         on_part: impl FnMut(usize) + Send,
     ) -> io::Result<Option<Bytes>> {
-        let Some(message) = self.0.receive_with_progress(on_part).await? else { return Ok(None) };
-        match greeting::of(&message)?.map(|greeting| greeting.refusal()) {
-            None | Some(Refusal::Unspecified) => Ok(Some(message)),
-            Some(Refusal::Removed) => {
-                Err(io::Error::new(io::ErrorKind::ConnectionRefused, Removed))
-            }
-            Some(refusal) => Err(refused(refusal)),
+        let Some(message) = self.inner.receive_with_progress(on_part).await? else {
+            return Ok(None);
+        };
+        let Some(greeting) = greeting::of(&message)? else { return Ok(Some(message)) };
+        let refusal = greeting.refusal();
+        if self.history.has_split_from(&History::from_wire(greeting.history.unwrap_or_default())) {
+            return Err(refused(Refusal::Split));
+        }
+        match refusal {
+            Refusal::Unspecified => Ok(Some(message)),
+            refusal => Err(refused(refusal)),
         }
     }
 }
 
-fn refused(refusal: Refusal) -> io::Error {
-    let reason = match refusal {
-        Refusal::Unspecified => "the peer has refused the connection",
-        Refusal::Duplicate => "one of the two members has a second process",
-        Refusal::Removed | Refusal::RemovedByForce => "the peer has removed this member",
-        Refusal::Split => "the peer has another history",
-    };
-    io::Error::new(io::ErrorKind::ConnectionRefused, reason)
+/// The refusal that has ended a connection, if any. Versions before 0.4.0 refuse a removed member in the handshake.
+pub(crate) fn refusal_in(error: &io::Error) -> Option<Refusal> {
+    match error.get_ref()?.downcast_ref() {
+        Some(Refused(refusal)) => Some(*refusal),
+        None => Removed::is_in(error).then_some(Refusal::Removed),
+    }
 }
+
+fn refused(refusal: Refusal) -> io::Error {
+    io::Error::new(io::ErrorKind::ConnectionRefused, Refused(refusal))
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("{}", match .0 {
+    Refusal::Unspecified => "the peer has refused the connection",
+    Refusal::Duplicate => "one of the two members has a second process",
+    Refusal::Removed | Refusal::RemovedByForce => "the peer has removed this member",
+    Refusal::Split => "the peer has another history",
+})]
+struct Refused(Refusal);

@@ -8,7 +8,7 @@ use kvorum_disk::FaultyDisk;
 use kvorum_types::MemberId;
 
 use crate::harness::files::{WAL, checkpoints, damage, entry_bytes_up_to, manifests, purged};
-use crate::harness::{Cluster, Node, Plan, eventually, files_in, remove, simulate, sleep};
+use crate::harness::{Cluster, Node, Plan, eventually, files_in, simulate, sleep};
 use crate::snapshots::count_snapshots;
 
 fn damage_newest(disk: &FaultyDisk) {
@@ -16,7 +16,7 @@ fn damage_newest(disk: &FaultyDisk) {
 }
 
 /// Writes through a member until its log begins with a later segment than before. Returns the number of the last key.
-async fn write_until_purged(node: &Node, disk: &FaultyDisk, prefix: &str) -> u64 {
+pub async fn write_until_purged(node: &Node, disk: &FaultyDisk, prefix: &str) -> u64 {
     let oldest = || {
         let mut segments = files_in(disk, WAL).into_iter();
         segments.find(|name| name.ends_with(".wal"))
@@ -71,23 +71,6 @@ fn a_sole_member_without_a_valid_checkpoint_does_not_start() {
         assert!(matches!(error, StartError::NoSnapshot(_)), "{error}");
         let text = "the state is lost and no peer gave a snapshot of it: there is no other member";
         assert!(error.to_string().starts_with(text), "{error}");
-    });
-}
-
-/// Regression: its peers closed the connection without an answer, so the member failed to start for ever.
-#[test]
-fn a_member_that_has_lost_its_state_learns_of_its_removal() {
-    simulate(|| async {
-        let mut cluster = Cluster::announced(Plan::small_log(3)).await;
-        let leader = cluster.leader().await;
-        let node = cluster.other_than(leader);
-        let id = node.id;
-        write_until_purged(node, &node.disk, "key").await;
-        let disk = cluster.take(id).stop().await;
-        cluster.change_when_healthy(leader, remove(id)).await;
-        manifests(&disk).iter().for_each(|manifest| damage(&disk, manifest));
-        cluster.refuses_to_start(id, disk).await;
-        cluster.stop().await;
     });
 }
 

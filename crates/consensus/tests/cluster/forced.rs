@@ -17,7 +17,7 @@ use crate::harness::{
 };
 
 /// Starts a member with the setting that forces it to form a cluster of its own.
-async fn force(cluster: &mut Cluster, id: MemberId, disk: FaultyDisk) {
+pub async fn force(cluster: &mut Cluster, id: MemberId, disk: FaultyDisk) {
     let plan = forced(&cluster.plan);
     let node = Node::start(&plan, id, &cluster.network, disk).await;
     cluster.nodes.push(node.expect("it goes on alone"));

@@ -23,6 +23,7 @@ mod lease_deadlines;
 mod lease_outages;
 mod leases;
 mod levels;
+mod lost_state;
 mod members;
 mod old_copies;
 mod one_way;

@@ -131,6 +131,7 @@ pub(crate) fn is_in_attempt(machine: &Machine) -> bool {
 /// copy, and they the original's.
 pub(crate) fn record_force(directory: &Directory) -> io::Result<()> {
     directory.remove(&OUTDATED)?;
+    directory.remove(&LAST_MEMBERS)?;
     directory.write(&KNOWN_URLS, &KnownUrls { urls: Vec::new(), is_forced: true })
 }
 

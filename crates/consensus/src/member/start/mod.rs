@@ -3,6 +3,7 @@
 mod assembly;
 mod raft_setup;
 mod rebuild;
+mod remains;
 mod sequence;
 mod workers;
 

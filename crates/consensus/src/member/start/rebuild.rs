@@ -4,24 +4,29 @@
 //! the purged part of the log had built. This is fetched from any other member before Raft starts, as a snapshot
 //! that ends at or after the last purged entry. The log stays as it is, unless it disagrees with the snapshot: then its
 //! end was never committed, and is truncated.
+//!
+//! The member judges its peers as a running member does. It takes neither a snapshot nor a refusal from a peer with another
+//! history, and the life cycle decides whether a refusal means that this member was removed.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
 use kvorum_disk::is_out_of_space;
 use kvorum_machine::Checkpoints;
+use kvorum_policy::lifecycle::{Action, Event, Exit, Flags, Force, Refusals, State, decide};
+use kvorum_proto::peer::greeting::Refusal;
 use kvorum_types::{MemberId, Position};
 use kvorum_wal::Log;
 
+use super::remains::Remains;
 use crate::environment::{
-    Channel, Clock, Environment, FatalError, MemberSetup, Notifier, Removed, StartError, Stop,
-    Transport,
+    Channel, Clock, Environment, FatalError, MemberSetup, Notifier, PipeRx, PipeTx, StartError,
+    Stop, Transport,
 };
-use crate::member::lifecycle::{Directory, open};
-use crate::member::replay;
+use crate::member::lifecycle::Directory;
 use crate::member::startup_workers::StartupWorkers;
-use crate::peers::messages::{Entry, Membership, Payload, membership};
-use crate::peers::{Addresses, StatelessRx};
+use crate::peers::{StatelessRx, refusal_in};
 use crate::storage::{Incoming, Transfers, checkpoints, refuse, snapshot_receive};
 
 /// The number of times all members are asked before the start fails.
@@ -43,27 +48,10 @@ pub(crate) async fn fetch<E: Environment>(
         checkpoints::new(found, None, clock, Notifier::default(), stop.clone());
     startup.checkpointer = Some(checkpointer);
     let directory = Directory::of(setup);
-    let peer_list = open::peer_list(&directory, &setup.settings);
-    let addresses = Addresses::new(None, peer_list);
-    for (id, urls) in open::last_members(&directory).map_err(no_snapshot)? {
-        addresses.set_fallback(id, &urls);
-    }
-    // A member that has joined gets no addresses from its operator. Damaged checkpoints may still name the members, and
-    // the log names those that joined later.
-    for membership in transfers.checkpoints.memberships().into_iter().flat_map(membership::decode) {
-        add_addresses(&membership, &addresses);
-    }
-    let visit = |entry: Entry| {
-        if let Payload::Membership(membership) = &entry.payload {
-            add_addresses(membership, &addresses);
-        }
-    };
-    replay::scan(log, log.first_index().unwrap_or(u64::MAX), startup, visit).await?;
-    let fetching = fetch_from_any::<E>(setup, purged, &addresses, &transfers);
-    let at = match startup.drive(fetching).await.flatten() {
-        Err(error) if Removed::is_in(&error) => return Err(StartError::Removed),
-        fetched => fetched.map_err(no_snapshot)?,
-    };
+    let remains =
+        Remains::read(&setup.settings, &directory, &transfers.checkpoints, log, startup).await?;
+    let fetching = fetch_from_any::<E>(setup, purged, &remains, &transfers);
+    let at = startup.drive(fetching).await.map_err(no_snapshot)??;
     truncate_conflicting_end(log, at, startup).await.map_err(no_snapshot)?;
     startup.checkpointer = None;
     Ok(())
@@ -111,63 +99,90 @@ fn last_agreed(log: &Log, snapshot: Position) -> Option<Option<u64>> {
     Some(agreed.filter(|index| *index < snapshot.index).max())
 }
 
+/// Asks all peers in turn, for [`ROUNDS_MAX`] rounds.
 async fn fetch_from_any<E: Environment>(
     setup: &MemberSetup<E::Transport>,
     purged: u64,
-    addresses: &Addresses,
+    remains: &Remains,
     transfers: &Transfers,
-) -> io::Result<Position> {
-    let mut others = addresses.known();
-    others.retain(|id| *id != setup.settings.id);
+) -> Result<Position, StartError> {
     let mut last_error = io::Error::other(
         "there is no other member. Restore a backup; `kvorum snapshot salvage DATA_DIR FILE` makes one of what is left",
     );
-    if others.is_empty() {
-        return Err(last_error);
+    if remains.peers.is_empty() {
+        return Err(no_snapshot(last_error));
     }
     tracing::warn!(
         purged_index = purged,
         "this member's state is lost: fetching a snapshot from another member, no action needed"
     );
+    let flags = Flags { election_timeout: setup.settings.election_timeout, ..Flags::default() };
+    let mut answered = BTreeSet::from([setup.settings.id]);
+    let mut forced_since = None;
     for _ in 0..ROUNDS_MAX {
-        for id in others.iter().copied() {
-            match fetch_from::<E>(setup, id, addresses, purged, transfers).await {
+        let mut refusals = Refusals { voters: remains.voters.clone(), ..Refusals::default() };
+        let mut forced_peer = None;
+        for (id, urls) in &remains.peers {
+            let fetching = async {
+                let (tx, rx) = setup.transport.connect(*id, urls, Channel::Snapshot).await?;
+                answered.insert(*id);
+                let rx = StatelessRx { inner: rx, history: remains.history.clone() };
+                fetch_from::<E>(tx, rx, purged, transfers).await
+            };
+            last_error = match fetching.await {
                 Ok(position) => return Ok(position),
-                Err(error) if Removed::is_in(&error) => return Err(error),
-                Err(error) => {
-                    if let Some(suppressed) = transfers.warnings.pass(&format!("{id}: {error}")) {
-                        tracing::warn!(
-                            %error,
-                            peer = %id,
-                            suppressed,
-                            "cannot fetch a snapshot from this member: trying the others, then all again"
-                        );
-                    }
-                    last_error = error;
-                }
+                Err(error) => error,
+            };
+            log_failure(*id, &last_error, transfers);
+            match refusal_in(&last_error) {
+                Some(Refusal::Removed) => refusals.is_removed = true,
+                Some(Refusal::RemovedByForce) => forced_peer = Some(*id),
+                Some(Refusal::Split) => refusals.split.extend([*id]),
+                Some(Refusal::Unspecified | Refusal::Duplicate) | None => continue,
             }
+            // A peer that refuses this member is no part of its quorum.
+            answered.remove(id);
         }
-        E::sleep(setup.settings.election_timeout).await;
+        let now = transfers.clock.now();
+        forced_since = forced_peer.and(forced_since.or(Some(now)));
+        refusals.force = forced_peer.zip(forced_since).map(|(by, since)| Force {
+            by,
+            age: now - since,
+            answered: answered.clone(),
+        });
+        if let Action::Exit(Exit::Removed { by_force }) =
+            decide(&State::Member, &flags, Event::Refusals(&refusals))
+        {
+            if by_force {
+                tracing::warn!(
+                    "a forced member has removed this one, which has no quorum: its log may have acknowledged writes that the \
+                     forced one lacks; keep a copy of this data directory"
+                );
+            }
+            return Err(StartError::Removed);
+        }
+        E::sleep(flags.election_timeout).await;
     }
-    Err(last_error)
+    Err(no_snapshot(last_error))
 }
 
-fn add_addresses(membership: &Membership, addresses: &Addresses) {
-    for (id, node) in membership::members(membership) {
-        addresses.set_fallback(MemberId(*id), &node.peer_urls);
+fn log_failure(peer: MemberId, error: &io::Error, transfers: &Transfers) {
+    if let Some(suppressed) = transfers.warnings.pass(&format!("{peer}: {error}")) {
+        tracing::warn!(
+            %error,
+            %peer,
+            suppressed,
+            "cannot fetch a snapshot from this member: trying the others, then all again"
+        );
     }
 }
 
 async fn fetch_from<E: Environment>(
-    setup: &MemberSetup<E::Transport>,
-    from: MemberId,
-    addresses: &Addresses,
+    mut tx: impl PipeTx,
+    mut rx: impl PipeRx,
     purged: u64,
     transfers: &Transfers,
 ) -> io::Result<Position> {
-    let urls = addresses.of(from);
-    let (mut tx, rx) = setup.transport.connect(from, &urls, Channel::Snapshot).await?;
-    let mut rx = StatelessRx(rx);
     let header = snapshot_receive::request::<E::Runtime>(&mut tx, &mut rx, purged).await?;
     // An older snapshot would leave a gap between the state and the first entry of the log.
     if header.index < purged {
