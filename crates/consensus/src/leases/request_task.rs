@@ -104,7 +104,7 @@ impl<E: Environment> Leases<E> {
             drop(previous.await);
         }
         // No client can send a keep-alive to a restored cluster that does not serve yet.
-        if is_answered && !self.raft.attempt.is_pending() {
+        if is_answered && !self.raft.is_in_attempt() {
             self.deadlines.confirm(covered);
         }
     }

@@ -34,7 +34,7 @@ impl<E: Environment> Member<E> {
     /// True while this member belongs to an automatic restore that may still be given up. The host must then let no client
     /// in, and upload nothing.
     pub fn is_restoring(&self) -> bool {
-        self.inner.raft.attempt.is_pending()
+        self.inner.raft.is_in_attempt()
     }
 
     /// The state and what the restore waits for, while [`Member::is_restoring`].

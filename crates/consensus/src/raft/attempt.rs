@@ -4,7 +4,12 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use futures_util::future::BoxFuture;
+use kvorum_policy::lifecycle::AttemptEnd;
 use parking_lot::Mutex;
+
+use super::RaftMember;
+use crate::environment::Environment;
+use crate::peers::messages::{StoredMembership, membership};
 
 /// Makes a restored cluster the current one of its backup location. It is called again after [`TakeoverError::Failed`].
 pub type Takeover = Arc<dyn Fn() -> BoxFuture<'static, Result<(), TakeoverError>> + Send + Sync>;
@@ -21,8 +26,10 @@ pub enum TakeoverError {
 /// The facts that the life cycle keeps, and that other components act on.
 #[derive(Default)]
 pub(crate) struct RestoreAttempt {
-    /// The number of voters with which the attempt ends; 0 if there is no attempt.
+    /// The number of voters with which the attempt ends; 0 if this member has no record of an attempt.
     quorum: AtomicU32,
+    /// True once a configuration without the mark of an attempt is committed. That is final, so requests read only this flag.
+    has_ended: AtomicBool,
     /// True for the member that has restored the backup, until it has taken the location over. It promotes nobody meanwhile.
     must_take_over: AtomicBool,
     /// True once the life cycle stops Raft in order to give the attempt up.
@@ -41,10 +48,6 @@ impl RestoreAttempt {
         self.quorum.store(quorum, Ordering::Release);
     }
 
-    pub(crate) fn is_pending(&self) -> bool {
-        self.quorum() > 0
-    }
-
     pub(crate) fn is_giving_up(&self) -> bool {
         self.is_giving_up.load(Ordering::Acquire)
     }
@@ -60,4 +63,44 @@ impl RestoreAttempt {
     pub(crate) fn set_must_take_over(&self, must: bool) {
         self.must_take_over.store(must, Ordering::Release);
     }
+}
+
+impl<E: Environment> RaftMember<E> {
+    /// True while this member belongs to an attempt whose end is not committed.
+    pub(crate) fn is_in_attempt(&self) -> bool {
+        self.attempt_end() != AttemptEnd::Committed
+    }
+
+    /// True once the log shows that this member is in no attempt, and never will be.
+    pub(crate) fn is_past_any_attempt(&self) -> bool {
+        if self.attempt.has_ended.load(Ordering::Acquire) {
+            return true;
+        }
+        let has_ended = is_end(&self.committed_membership());
+        self.attempt.has_ended.fetch_or(has_ended, Ordering::Release);
+        has_ended
+    }
+
+    /// How far the log has got with the end of the attempt. The member's record speaks only until the log has a configuration.
+    pub(crate) fn attempt_end(&self) -> AttemptEnd {
+        if self.is_past_any_attempt() {
+            return AttemptEnd::Committed;
+        }
+        let committed = self.committed_membership();
+        let newest = self.membership();
+        let is_marked =
+            [&committed, &newest].iter().any(|it| membership::is_attempt(it.membership()));
+        if !is_marked && self.attempt.quorum() == 0 {
+            AttemptEnd::Committed
+        } else if is_end(&newest) {
+            AttemptEnd::Appended
+        } else {
+            AttemptEnd::Absent
+        }
+    }
+}
+
+/// A member that has received nothing yet has an empty configuration, which is no end.
+fn is_end(stored: &StoredMembership) -> bool {
+    stored.log_id().is_some() && !membership::is_attempt(stored.membership())
 }

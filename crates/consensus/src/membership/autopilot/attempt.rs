@@ -10,7 +10,7 @@ use kvorum_proto::peer::join_reply::Outcome;
 
 use super::Pilot;
 use crate::environment::{Autopilot, Environment};
-use crate::peers::messages::{StoredMembership, membership};
+use crate::peers::messages::membership;
 
 impl<E: Environment> Pilot<E> {
     /// `answers` is None unless the other members have just been asked.
@@ -21,27 +21,14 @@ impl<E: Environment> Pilot<E> {
     ) -> Attempt {
         let led = self.changes.committed_config();
         Attempt {
-            quorum: self.raft.attempt.quorum() as usize,
+            // Without a record one voter is enough. The attempt still has to be ended, because the other members wait for that.
+            quorum: self.raft.attempt.quorum().max(1) as usize,
             must_take_over: self.raft.attempt.must_take_over(),
-            end: self.attempt_end(),
+            end: self.raft.attempt_end(),
             led_voter_count: led.map(|it| membership::voters(it.membership()).count()),
             caught_up_count: self.ready_learners(&self.raft.reader.members()).count(),
             leaderless_time,
             peers: answers.unwrap_or_else(|| vec![AttemptPeer::MayContinue]),
-        }
-    }
-
-    pub(crate) fn attempt_end(&self) -> AttemptEnd {
-        // A member that has received nothing yet has an empty configuration, which is no end.
-        let is_end = |stored: &StoredMembership| {
-            stored.log_id().is_some() && !membership::is_attempt(stored.membership())
-        };
-        if !self.raft.attempt.is_pending() || is_end(&self.raft.committed_membership()) {
-            AttemptEnd::Committed
-        } else if is_end(&self.raft.membership()) {
-            AttemptEnd::Appended
-        } else {
-            AttemptEnd::Absent
         }
     }
 
@@ -52,7 +39,7 @@ impl<E: Environment> Pilot<E> {
 
     /// This member's answer as [`AttemptPeer::Stranded`].
     pub(super) fn is_stranded(&self) -> bool {
-        self.attempt_end() == AttemptEnd::Absent && self.raft.leader().is_none()
+        self.raft.attempt_end() == AttemptEnd::Absent && self.raft.leader().is_none()
     }
 
     /// Asks the other initial members, and the voters: a spare need not list those.

@@ -40,10 +40,10 @@ impl<E: Environment> Pilot<E> {
             return Ok(Outcome::Deferral(self.answer_announcement(newcomer)));
         }
         joins::check_request(newcomer, self.raft.settings.cluster)?;
-        joins::check_attempt(newcomer, self.raft.attempt.is_pending())?;
+        joins::check_attempt(newcomer, self.raft.is_in_attempt())?;
         // A restore may be given up, and its members must then not keep each other in it. So only its leader confirms a listing.
         let leads = self.raft.leader().is_some_and(|id| self.raft.is_me(id));
-        let may_confirm = leads || !self.raft.attempt.is_pending();
+        let may_confirm = leads || !self.raft.is_in_attempt();
         if let Some(outcome) = self.look_up(newcomer).filter(|_| may_confirm) {
             return Ok(outcome);
         }
@@ -79,7 +79,7 @@ impl<E: Environment> Pilot<E> {
         // can add one during a restore.
         let is_reserved = |node: &&peer::Node| {
             node.name.is_empty()
-                && !self.raft.attempt.is_pending()
+                && !self.raft.is_in_attempt()
                 && are_same_urls(&node.peer_urls, &newcomer.peer_urls)
                 && Some(node.id) != former
                 && !self.health.has_seen_log(MemberId(node.id))

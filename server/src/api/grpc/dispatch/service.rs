@@ -299,11 +299,13 @@ impl<'a> IncomingCall<'a> {
         audited: &Audited,
     ) -> Result<Answered, CallError> {
         let IncomingCall { context, method, headers, caller, .. } = *self;
+        // A joining member may learn only by catching up that its cluster is an unfinished restore, so the wait comes first.
+        if starting::must_wait(context, headers, method) && context.member.restore_wait().is_none()
+        {
+            Box::pin(starting::wait(context)).await?;
+        }
         if let Some(reason) = context.member.restore_wait() {
             return Box::pin(starting::answer_before_service(context, method.path, reason)).await;
-        }
-        if starting::must_wait(context, headers, method) {
-            Box::pin(starting::wait(context)).await?;
         }
         if context.awaits_auth() {
             let reason = starting::AWAITS_AUTH.to_owned();

@@ -184,6 +184,27 @@ async fn a_leader_whose_record_of_the_attempt_is_damaged_still_ends_it_for_the_o
     wait_for_data(&cluster).await;
 }
 
+/// Regression: a member read the mark of an attempt only at its start, when a member without a log cannot see it yet.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_learner_without_a_record_of_the_attempt_learns_of_it_from_the_log() {
+    let file = HeldFile::new().await;
+    let mut cluster = file.begin_restore(4).await;
+    (1..4).for_each(|member| cluster.kill(member));
+    let _pipe = file.release();
+    // The leader lists this learner, and cannot send it the log.
+    cluster.launch_with(3, &["--listen-peer-urls=http://127.0.0.1:0"]);
+    let files = cluster.data_dir(3).join("member");
+    eventually("a join", async || files.join("starts").metadata()).await;
+    cluster.kill(3);
+    fs::write(files.join("lifecycle"), "damaged").unwrap();
+
+    cluster.launch_with(3, &["--autopilot=false", "--restore-from="]);
+    wait_for_page(&cluster, 3, "/readyz", "state restoring").await;
+    assert!(cluster.endpoint(3).put("last", "too early").await.is_err());
+    (1..3).for_each(|member| cluster.launch_with(member, &[]));
+    wait_for_data(&cluster).await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_force_or_a_start_without_autopilot_ends_an_attempt_with_the_restored_data() {
     for is_forced in [false, true] {

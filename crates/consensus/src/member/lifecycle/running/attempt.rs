@@ -13,9 +13,16 @@ impl<E: Environment> Lifecycle<E> {
     /// Returns only if the member has to exit, or its disk fails. Call it once the member votes.
     pub(super) async fn run_attempt(&self) -> Result<Exit, FatalError> {
         let attempt = &self.raft.attempt;
+        // A member without a record learns from its first configuration whether it has joined an attempt.
+        while attempt.quorum() == 0 && !self.raft.is_in_attempt() {
+            if self.raft.is_past_any_attempt() {
+                return std::future::pending().await;
+            }
+            E::sleep(self.raft.heartbeat_interval()).await;
+        }
         let mut asks_at = self.raft.now() + self.raft.election_timeout();
         let mut had_leader_at = self.raft.now();
-        while attempt.is_pending() {
+        loop {
             // An answer counts only for the decision right after it.
             let mut answers = None;
             if self.raft.now() >= asks_at {
@@ -33,6 +40,7 @@ impl<E: Environment> Lifecycle<E> {
                         "autopilot: a majority of the initial members votes: serving clients"
                     );
                     attempt.set_quorum(0);
+                    return std::future::pending().await;
                 }
                 Action::TakeOver if !self.take_over().await? => return Ok(Exit::AttemptLost),
                 Action::Exit(exit) => return Ok(exit),
@@ -41,7 +49,6 @@ impl<E: Environment> Lifecycle<E> {
             }
             E::sleep(self.raft.heartbeat_interval() / 4).await;
         }
-        std::future::pending().await
     }
 
     /// False if the attempt is lost. After a failed request it is still pending, and tries again.
@@ -89,7 +96,7 @@ impl<E: Environment> Lifecycle<E> {
         // first, and the log is checked again. If it has the end now, the member starts again with its data.
         self.raft.attempt.set_giving_up();
         let has_stopped = self.raft.openraft.shutdown().await.is_ok();
-        if !has_stopped || self.pilot.attempt_end() != AttemptEnd::Absent {
+        if !has_stopped || self.raft.attempt_end() != AttemptEnd::Absent {
             return FatalError::NotAdmitted;
         }
         tracing::warn!(

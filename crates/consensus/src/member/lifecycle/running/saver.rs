@@ -43,8 +43,7 @@ impl<E: Environment> Saver<E> {
         let known_urls = directory.read(&KNOWN_URLS)?.unwrap_or_default();
         let must_take_over = directory.has(&RESTORING)?;
         raft.attempt.set_must_take_over(must_take_over);
-        // The log decides when an attempt ends. The record has the quorum, and speaks for a member without a log. If the record
-        // is damaged, one voter is enough, but the attempt still has to be ended, because the other members wait for that.
+        // Raft reports its configuration only once it runs. Until then the state speaks for a record that is damaged.
         raft.attempt.set_quorum(record.attempt_quorum.max(is_state_in_attempt.into()));
         raft.peers.refusals.split_peers.lock().clone_from(&record.split_peers);
         raft.peers.refusals.forced_peers.lock().clone_from(&forced_peers);

@@ -80,7 +80,7 @@ impl<E: Environment> Lifecycle<E> {
 
     /// Records the state in which the member exits, and returns the error for its program.
     async fn exit(&self, exit: Exit) -> FatalError {
-        let exit = match self.decide(Event::Exiting(self.pilot.attempt_end())) {
+        let exit = match self.decide(Event::Exiting(self.raft.attempt_end())) {
             Action::Exit(instead) => instead,
             _ => exit,
         };
