@@ -205,6 +205,27 @@ async fn a_learner_without_a_record_of_the_attempt_learns_of_it_from_the_log() {
     wait_for_data(&cluster).await;
 }
 
+/// Regression: the learner deleted its state and kept its log, so it could not start, and no restore could begin.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_learner_whose_saved_id_is_damaged_gives_a_lost_attempt_up_entirely() {
+    let file = HeldFile::new().await;
+    let mut cluster = file.begin_restore(4).await;
+    (1..3).for_each(|member| cluster.kill(member));
+    let _pipe = file.release();
+    let learner = cluster.data_dir(3).join("member");
+    wait_for_page(&cluster, 3, "/readyz", "serves once 3 members have caught up").await;
+    eventually("a state", async || {
+        let mut names =
+            learner.join("state").read_dir().unwrap().flatten().map(|it| it.file_name());
+        names.find(|name| name.to_string_lossy().starts_with("manifest-")).ok_or("no manifest")
+    })
+    .await;
+    fs::write(learner.join("id"), "damaged").unwrap();
+    cluster.wipe(0);
+    (0..3).for_each(|member| cluster.launch_with(member, &[]));
+    wait_for_data(&cluster).await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_force_or_a_start_without_autopilot_ends_an_attempt_with_the_restored_data() {
     for is_forced in [false, true] {

@@ -143,11 +143,21 @@ impl Directory {
         }
     }
 
+    /// Marks the data of a member as that of a lost attempt, so that the next start calls [`Directory::discard_restore`].
+    pub(crate) fn mark_attempt_as_lost(&self, member: MemberId) -> io::Result<()> {
+        // The saved id names the log that is to be deleted. A member that has joined without autopilot has saved none.
+        self.write(&ID, &Some(member))?;
+        self.write(&RESTORING, &())
+    }
+
     /// Deletes the data of an attempt to restore. It has served no client.
     pub(crate) fn discard_restore(&self) -> io::Result<()> {
-        // A restore writes its log under the saved id. Another log is on a volume that was missing then.
+        // A restore writes its log under the saved id, which the record of the attempt repeats. Another log is on a volume that
+        // was missing then.
         let owner = self.readable_identity()?.map(|identity| identity.member);
-        let is_restored_log = owner.is_none() || owner == self.read(&ID)?.flatten();
+        let in_attempt = self.read(&LIFECYCLE)?.filter(|record| record.attempt_quorum > 0);
+        let restored = self.read(&ID)?.flatten().or(in_attempt.map(|record| record.member));
+        let is_restored_log = owner.is_none() || owner == restored;
         owned::of_state(&*self.disk, &self.member_dir)?.remove(&*self.disk)?;
         if is_restored_log {
             owned::of_log(&*self.disk, &self.wal_dir)?.remove(&*self.disk)?;

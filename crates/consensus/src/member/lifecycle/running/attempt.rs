@@ -103,7 +103,8 @@ impl<E: Environment> Lifecycle<E> {
             "autopilot: this restore cannot be completed, and has served no client: starting again empty, no action needed"
         );
         let directory = self.directory.clone();
-        match self.transfers.run(move || directory.write(&RESTORING, &())).await.flatten() {
+        let id = self.raft.id;
+        match self.transfers.run(move || directory.mark_attempt_as_lost(id)).await.flatten() {
             Ok(()) => FatalError::NotAdmitted,
             Err(error) => FatalError::Log(Arc::new(error)),
         }
