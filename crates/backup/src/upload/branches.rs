@@ -4,6 +4,8 @@
 //! continue the original's chain, so it begins a **branch**: a folder whose history is one higher. Each leader draws a random
 //! id and notes it in its folder, by which the next one knows whether that folder is its own past.
 
+use std::cmp::Reverse;
+
 use kvorum_machine::{Leadership, Pin, RestoredFrom};
 use kvorum_mvcc::Read as _;
 
@@ -21,7 +23,7 @@ const BRANCHES_MAX: u64 = 1 << 16;
 /// The folders of one cluster and its branches, as they were listed.
 pub(super) struct Branches {
     pub(super) first: TimelineId,
-    /// The state that the first folder continues, after a restore or a force.
+    /// The state that the first folder continues, after a restore or a force: the nearest ancestor that has a folder here.
     origin: Option<RestoredFrom>,
     /// Those in use, the newest first.
     timelines: Vec<Timeline>,
@@ -43,15 +45,18 @@ impl Branches {
         let UploadOptions { source, location, .. } = options;
         let pin = source.pin()?;
         let first = TimelineId { cluster: source.cluster(), history: pin.history() };
-        let origin = pin.ancestors(first.cluster).first().copied();
+        let ancestors = pin.ancestors(first.cluster);
         drop(pin);
-        let number = |id: &TimelineId| id.history.wrapping_sub(first.history);
         let folders = location.store().folders()?;
-        let mut ids: Vec<TimelineId> =
-            folders.iter().filter_map(|it| TimelineId::parse(it)).collect();
-        ids.retain(|id| id.cluster == first.cluster && number(id) < BRANCHES_MAX);
-        ids.sort_by_key(number);
-        let timelines = ids.into_iter().rev().map(|id| Timeline::read(location, id));
+        // An ancestor may never have uploaded, such as a restored cluster that was forced at once. As the parent it would hide
+        // the earlier ones, whose revisions a later restore must not use again.
+        let has_folder = |it: &&RestoredFrom| {
+            !folders_of(TimelineId { cluster: it.cluster, history: it.history }, &folders)
+                .is_empty()
+        };
+        let origin = ancestors.iter().find(has_folder).or(ancestors.first()).copied();
+        let ids = folders_of(first, &folders);
+        let timelines = ids.into_iter().map(|id| Timeline::read(location, id));
         let mut timelines: Vec<Timeline> = timelines.collect::<Result<_, _>>()?;
         timelines
             .retain(|timeline| timeline.end().is_some() || timeline.leaders().next().is_some());
@@ -108,6 +113,15 @@ impl Branches {
             false => Some(before.unwrap_or(self.first).at(0)),
         }
     }
+}
+
+/// Those of the folders that are the timeline `first` or a branch of it, the newest first.
+fn folders_of(first: TimelineId, folders: &[String]) -> Vec<TimelineId> {
+    let number = |id: &TimelineId| id.history.wrapping_sub(first.history);
+    let mut ids: Vec<TimelineId> = folders.iter().filter_map(|it| TimelineId::parse(it)).collect();
+    ids.retain(|id| id.cluster == first.cluster && number(id) < BRANCHES_MAX);
+    ids.sort_by_key(|id| Reverse(number(id)));
+    ids
 }
 
 /// Lists the cluster's timeline for a member that knows no leader, and reports [`Event::Listed`]. The operator then has to choose

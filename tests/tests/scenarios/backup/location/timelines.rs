@@ -84,6 +84,23 @@ async fn the_list_draws_the_timelines_as_a_tree_and_set_current_settles_an_ambig
     assert!(folder.refusal(&[]).contains("the location is ambiguous"));
 }
 
+/// Regression: the timeline named a parent that had never uploaded, and so lost its relation to the backup.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_that_is_forced_before_its_first_upload_is_a_child_of_its_backup() {
+    let folder = Folder::new();
+    let mut original = folder.processes(1).start().await;
+    let first = save_owner(&original, "first").await;
+    original.kill(0);
+    let builder = Cluster::of(2).as_processes().autopilot();
+    let mut restored = builder.flags(["--restore-from", &folder.url()]).start().await;
+    (0..2).for_each(|member| restored.kill(member));
+    let flags = ["--force-new-cluster", "--backup-url", &folder.url(), "--backup-interval=50ms"];
+    restored.launch_with(0, &flags);
+    wait_for_readyz(&restored, 0).await;
+    let second = save_owner(&restored, "second").await;
+    assert_eq!(tree(&folder), [format!("* {first}  current"), format!("  `- {second}  ambiguous")]);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_standing_flag_does_not_bring_back_a_state_that_was_rolled_back() {
     // A file in etcd's format names no cluster, so the restored timeline has no parent.
