@@ -67,5 +67,5 @@ pub use stores::{Access, Executor, open_witness};
 pub use timeline::{Span, Timeline};
 pub use upload::{
     Done, Event, Job, Saved, Source, UploadOptions, Uploader, heartbeat_interval,
-    list_without_leader,
+    list_without_leader, newest_folder,
 };

@@ -109,13 +109,6 @@ impl Location {
         self.store.check_folder(&folder.to_string())
     }
 
-    /// Like [`Location::check_folder`] for all timelines of a cluster, when it is unknown which of them the cluster continues.
-    pub fn check_folders_of(&self, cluster: ClusterId) -> Result<(), Error> {
-        let folders = self.store.folders()?;
-        let timelines = folders.iter().filter_map(|name| TimelineId::parse(name));
-        timelines.filter(|it| it.cluster == cluster).try_for_each(|it| self.check_folder(it))
-    }
-
     /// The path of a backup that every user of this machine can read.
     pub fn public_object(&self) -> Result<Option<String>, Error> {
         self.store.public_object()

@@ -124,6 +124,13 @@ fn folders_of(first: TimelineId, folders: &[String]) -> Vec<TimelineId> {
     ids
 }
 
+/// The newest folder that the cluster could continue, judged by the names alone. So it is known even if it cannot be read.
+pub fn newest_folder(options: &UploadOptions) -> Result<Option<TimelineId>, Error> {
+    let UploadOptions { source, location, .. } = options;
+    let first = TimelineId { cluster: source.cluster(), history: source.pin()?.history() };
+    Ok(folders_of(first, &location.store().folders()?).first().copied())
+}
+
 /// Lists the cluster's timeline for a member that knows no leader, and reports [`Event::Listed`]. The operator then has to choose
 /// between this member's data and the backups. The member may be behind, so the timeline need not match its state.
 pub fn list_without_leader(options: &UploadOptions) -> Result<(), Error> {

@@ -20,7 +20,7 @@ mod session;
 mod source;
 mod uploader;
 
-pub use self::branches::list_without_leader;
+pub use self::branches::{list_without_leader, newest_folder};
 pub use self::job::{Done, Job};
 pub(crate) use self::source::HEARTBEAT_TIME_MAX;
 pub use self::source::{Event, Saved, Source, UploadOptions, heartbeat_interval};

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use kvorum_backup::{
     Error, Event, Location, Reach, Sharing, TimelineId, UploadOptions, list_without_leader,
+    newest_folder,
 };
 use tracing::warn;
 
@@ -78,12 +79,12 @@ impl Checks {
             if is_due {
                 location.check(&member.status().id.to_string())?;
             }
-            match TimelineId::parse(&state.folder) {
-                Some(folder) => location.check_folder(folder),
+            let folder = match TimelineId::parse(&state.folder) {
                 // The uploader names its timeline only once it could read and write there.
-                None if reach.is_behind() => location.check_folders_of(member.status().cluster),
-                None => Ok(()),
-            }
+                None if reach.is_behind() => newest_folder(options)?,
+                named => named,
+            };
+            folder.map_or(Ok(()), |folder| location.check_folder(folder))
         };
         let error = match check() {
             Err(Error::Cancelled) => return,

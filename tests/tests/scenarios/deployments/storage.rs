@@ -211,6 +211,26 @@ async fn a_member_that_starts_without_access_to_the_folder_of_its_backups_is_rep
     set_mode(&folder, 0o700);
 }
 
+/// Regression: the check tried every folder with the cluster's id, also those that a forced cluster has left for good.
+#[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs namespaces")]
+async fn a_closed_folder_that_the_cluster_does_not_continue_is_not_reported() {
+    let mut node = Node::new();
+    let (process, _, folder) = start_with_backups(&mut node).await;
+    process.kill();
+    let name = folder.file_name().unwrap().to_str().unwrap();
+    let (cluster, _) = name.split_once('-').unwrap();
+    let others = (1..=9).map(|it| folder.with_file_name(format!("{cluster}-{it}00000000")));
+    let others: Vec<PathBuf> = others.collect();
+    others.iter().for_each(|other| fs::create_dir(other).unwrap());
+    // With its own folder closed, the uploader never names a timeline, and the check has to choose one.
+    others.iter().chain([&folder]).for_each(|closed| set_mode(closed, 0o500));
+    let (_process, client, _) = start_with_backups(&mut node).await;
+    let evidence = evidence(&client, "backup-no-access").await;
+    set_mode(&folder, 0o700);
+    assert!(evidence.contains(name), "{evidence}");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn the_doctor_reports_data_and_backups_that_every_user_can_read() {
     // The temporary directory of a user may be closed to the others.
