@@ -1,13 +1,15 @@
 //! A member that has lost its state but not its log, and peers that have removed it or have another history.
 
+use std::path::Path;
+
 use kvorum_consensus::StartError;
-use kvorum_disk::FaultyDisk;
+use kvorum_disk::{Disk, FaultyDisk};
 use kvorum_types::MemberId;
 
 use crate::fallback::write_until_purged;
 use crate::forced::force;
-use crate::harness::files::{damage, manifests};
-use crate::harness::{Cluster, Node, Plan, remove, simulate};
+use crate::harness::files::{MEMBER, damage, manifests};
+use crate::harness::{Blocked, Cluster, Node, Plan, remove, simulate};
 
 /// Stops a member, and damages all its checkpoints.
 async fn lose_state(cluster: &mut Cluster, id: MemberId) -> FaultyDisk {
@@ -121,9 +123,36 @@ fn a_member_that_has_lost_its_state_yields_to_a_force_only_without_its_quorum() 
                 cluster.restart(id, disk).await;
                 cluster.node(id).put("together", "value").await.expect("two of three");
             } else {
-                cluster.refuses_to_start(id, disk).await;
+                cluster.refuses_to_start(id, disk.clone()).await;
+                // The autopilot keeps the data for good only if this file names the force.
+                let removal = disk.contents(&Path::new(MEMBER).join("removed")).expect("a file");
+                assert!(String::from_utf8_lossy(&removal).contains("force"));
             }
             cluster.stop().await;
         });
     }
+}
+
+/// Regression: without a configuration the member knew no voters, so no answers could be a quorum.
+#[test]
+fn a_member_that_knows_no_voters_does_not_yield_to_a_force_while_another_peer_answers() {
+    simulate(|| async {
+        let mut cluster = Cluster::announced(Plan::small_log(3)).await;
+        let survivor = cluster.leader().await;
+        let id = cluster.other_than(survivor).id;
+        // This member falls behind, so it has no snapshot that is new enough.
+        let third = cluster.third(survivor, id);
+        let third_disk = cluster.take(third).stop().await;
+        purge(&cluster, id, 1).await;
+        let disk = cluster.take(id).stop().await;
+        manifests(&disk).iter().for_each(|manifest| disk.remove(manifest).expect("it exists"));
+        let survivor_disk = cluster.take(survivor).stop().await;
+        force(&mut cluster, survivor, survivor_disk).await;
+        cluster.node(survivor).put("alone", "value").await.expect("one is enough");
+        // It has to stay for the whole search, and would yield to the force itself.
+        cluster.network.block(third, survivor, Blocked::Refused);
+        cluster.restart(third, third_disk).await;
+        reason_for_no_snapshot(&cluster, id, disk).await;
+        cluster.stop().await;
+    });
 }

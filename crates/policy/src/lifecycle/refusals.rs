@@ -19,7 +19,7 @@ const SEARCH_ELECTIONS: u32 = 5;
 /// A running member's knowledge of the peers that refuse it.
 #[derive(Default)]
 pub struct Refusals {
-    /// The voters of its newest configuration.
+    /// The voters of its newest configuration. Empty if it knows none.
     pub voters: Vec<MemberId>,
     /// True if its own cluster has removed it, and needs its vote for no majority any more.
     pub is_removed: bool,
@@ -58,12 +58,13 @@ impl Refusals {
                 false => Action::Exit(Exit::SplitBrain(peer)),
             };
         }
+        // A member that has lost its state may not know the voters. Any peer that answers may then complete its quorum.
+        let may_have_quorum = |Force { by, answered, .. }: &Force| match voters.is_empty() {
+            true => answered.len() > 1,
+            false => is_quorum(voters, |id| id != *by && answered.contains(&id)),
+        };
         match force {
-            Some(Force { by, answered, .. })
-                if is_quorum(voters, |id| id != *by && answered.contains(&id)) =>
-            {
-                Action::Wait(Wait::ForcedPeer(*by))
-            }
+            Some(force) if may_have_quorum(force) => Action::Wait(Wait::ForcedPeer(force.by)),
             Some(Force { age, .. }) if *age >= SEARCH_ELECTIONS * flags.election_timeout => {
                 Action::Exit(Exit::Removed { by_force: true })
             }

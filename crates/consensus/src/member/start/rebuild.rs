@@ -21,8 +21,8 @@ use kvorum_wal::Log;
 
 use super::remains::Remains;
 use crate::environment::{
-    Channel, Clock, Environment, FatalError, MemberSetup, Notifier, PipeRx, PipeTx, StartError,
-    Stop, Transport,
+    Channel, Clock, Environment, FatalError, MemberSetup, Notifier, PipeRx, PipeTx, Settings,
+    StartError, Stop, Transport, disk_error,
 };
 use crate::member::lifecycle::Directory;
 use crate::member::startup_workers::StartupWorkers;
@@ -154,10 +154,9 @@ async fn fetch_from_any<E: Environment>(
             decide(&State::Member, &flags, Event::Refusals(&refusals))
         {
             if by_force {
-                tracing::warn!(
-                    "a forced member has removed this one, which has no quorum: its log may have acknowledged writes that the \
-                     forced one lacks; keep a copy of this data directory"
-                );
+                // The log may have acknowledged writes that the forced member lacks. With this record it is never deleted.
+                let Settings { cluster, id, .. } = setup.settings;
+                Directory::of(setup).record_removal(cluster, id, true).map_err(disk_error)?;
             }
             return Err(StartError::Removed);
         }

@@ -4,9 +4,12 @@ use std::io;
 
 use kvorum_machine::{self as machine, LogEvidence};
 use kvorum_policy::lifecycle::{DiskEnd, Exit, State};
+use kvorum_types::{ClusterId, MemberId};
 use kvorum_wal::{Identity, OpenError, inspect};
 
-use super::formats::{HOLDERS, ID, JOINED, KNOWN_URLS, OUTDATED, REMOVED, RESTORING, UNUSABLE};
+use super::formats::{
+    HOLDERS, ID, JOINED, KNOWN_URLS, OUTDATED, REMOVED, RESTORING, Removal, UNUSABLE,
+};
 use super::{Directory, wal_location};
 use crate::environment::{Autopilot, FatalError, StartError, disk_error};
 
@@ -52,6 +55,17 @@ impl Directory {
             // Without the file, the next start meets the error again, and tries again.
             drop(self.write(&UNUSABLE, &Some(reason)));
         }
+    }
+
+    /// Records that this member was removed, so that it does not start again under its id.
+    pub(crate) fn record_removal(
+        &self,
+        cluster: ClusterId,
+        member: MemberId,
+        by_force: bool,
+    ) -> io::Result<()> {
+        let line = format!("member {member} was removed from cluster {cluster}");
+        self.write(&REMOVED, &Removal { line, by_force })
     }
 
     /// True if `--force-new-cluster` has taken effect on this data, at any start.
@@ -169,7 +183,6 @@ mod tests {
     use kvorum_disk::{Disk, FaultyDisk};
     use kvorum_mvcc::MissingRecord;
     use kvorum_policy::lifecycle::Promise;
-    use kvorum_types::{ClusterId, MemberId};
     use kvorum_wal::{Options, Vote, Wal};
 
     use super::*;

@@ -9,7 +9,7 @@ use openraft::async_runtime::Select2;
 
 use super::Lifecycle;
 use crate::environment::{Environment, FatalError};
-use crate::member::lifecycle::files::formats::{OUTDATED, REMOVED, Removal, UNUSABLE};
+use crate::member::lifecycle::files::formats::{OUTDATED, UNUSABLE};
 
 /// The interval for checking whether all requests for changes of members are answered.
 const ANSWER_INTERVAL: Duration = Duration::from_millis(5);
@@ -135,10 +135,9 @@ impl<E: Environment> Lifecycle<E> {
         };
         drop(E::timeout(self.raft.election_timeout(), Box::pin(answering)).await);
         let cluster = self.raft.settings.cluster;
-        let line = format!("member {} was removed from cluster {cluster}", self.raft.id);
+        let id = self.raft.id;
         let directory = self.directory.clone();
-        let writing =
-            self.transfers.run(move || directory.write(&REMOVED, &Removal { line, by_force }));
+        let writing = self.transfers.run(move || directory.record_removal(cluster, id, by_force));
         let written = E::timeout(self.raft.election_timeout(), Box::pin(writing)).await;
         // Without the file, the other members tell this one of its removal at its next start.
         if let Err(error) = written.unwrap_or(Err(std::io::ErrorKind::TimedOut.into())).flatten() {

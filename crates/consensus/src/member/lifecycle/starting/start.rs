@@ -49,7 +49,11 @@ pub async fn start_member<R: Runtime, H: Host>(
             Err(error) => {
                 match state_after_failed_start(&error).filter(|_| found.error.is_none()) {
                     Some(state) => {
-                        found = Found { state, error: Some(error), ..directory.examine()? }
+                        found = Found { error: Some(error), ..directory.examine()? };
+                        // A recorded removal also says whether it was by force, which the error does not.
+                        if !matches!(found.state, State::Removed { .. }) {
+                            found.state = state;
+                        }
                     }
                     None => return Err(error.into()),
                 }
