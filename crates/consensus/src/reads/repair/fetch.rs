@@ -58,10 +58,15 @@ impl<E: Environment> Fetcher<E> {
         if self.raft.is_alone() { self.raft.interval(CHECK_INTERVAL / 2) } else { CHECK_INTERVAL }
     }
 
+    /// The peers that may have a copy. The applied members may be outdated, because the applier may be waiting for this task.
+    fn peers_with_data(&self) -> Vec<MemberId> {
+        self.health.others().into_iter().filter(|id| !self.raft.has_left(*id)).collect()
+    }
+
     /// Asks for all missing records. False if one is left that is neither mended nor lost.
     async fn pass(self: &Arc<Self>, retries_lost: bool) -> bool {
         let store = self.raft.reader.store();
-        let others = self.health.others();
+        let others = self.peers_with_data();
         self.repairs.set_alone(others.is_empty());
         self.repairs.forget_ended();
         let mut from = Revision::default();
@@ -186,7 +191,7 @@ impl<E: Environment> Fetcher<E> {
 
     fn warn_undecided(&self, record: &MissingRecord) {
         let reachable = self.health.reachable();
-        let mut others = self.health.others().into_iter();
+        let mut others = self.peers_with_data().into_iter();
         if let Some(peer) = others.find(|id| !reachable.contains(id))
             && let Some(suppressed) = self.raft.may_warn("unmended")
         {
