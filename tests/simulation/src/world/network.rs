@@ -293,7 +293,7 @@ impl World {
         SimRuntime::sleep(Duration::from_nanos(delay)).await;
     }
 
-    fn machine_at(&self, url: &str) -> Option<MachineId> {
+    pub(super) fn machine_at(&self, url: &str) -> Option<MachineId> {
         // A forced member that is apart takes the address of its machine, which is switched off.
         self.state().nodes.values().rev().find(|node| node.url == url).map(|node| node.id)
     }

@@ -111,10 +111,15 @@ impl World {
         }
     }
 
-    /// A machine with autopilot that has lost its disk is known by its name only.
+    /// A machine with autopilot that has lost its disk is known by its name only. A member that is listed and has never run has
+    /// no name either, and the finding gives its peer URL.
     fn machine_for(&self, target: &Target) -> Option<MachineId> {
         let by_name = || self.machines().into_iter().find(|id| id.to_string() == target.name);
-        self.machine_of(MemberId(target.id)).or_else(by_name)
+        let by_url = || {
+            let listed = self.roster().into_iter().find(|it| it.id.0 == target.id)?;
+            self.machine_at(listed.peer_urls.first().filter(|_| listed.name.is_empty())?)
+        };
+        self.machine_of(MemberId(target.id)).or_else(by_name).or_else(by_url)
     }
 
     /// A member that does not start for a full disk says so itself.
