@@ -140,12 +140,12 @@ impl World {
         if here.revision() != revision {
             return Err(format!("its revision is {}, not {revision}", here.revision()));
         }
-        let is_readable = !self.is_damaged(id) || there.hash(revision).is_ok();
-        if here.compact_revision() == there.compact_revision() && is_readable {
-            let hashes = (here.hash(revision), there.hash(revision));
-            let (Ok(here), Ok(there)) = hashes else { return Err(format!("{hashes:?}")) };
-            if here.hash != there.hash {
-                return Err(format!("it differs at {revision}: {here:?}, {there:?}"));
+        if here.compact_revision() == there.compact_revision() {
+            match (here.hash(revision), there.hash(revision)) {
+                (Ok(here), Ok(there)) if here.hash == there.hash => {}
+                // The source's disk says nothing about the backup.
+                (Ok(_), Err(_)) if self.is_damaged(id) || self.may_fail(id) => {}
+                hashes => return Err(format!("it differs at {revision}: {hashes:?}")),
             }
         }
         for worker in workers.all {
