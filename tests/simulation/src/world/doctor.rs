@@ -17,6 +17,7 @@ use kvorum_proto::peer::ClusterView;
 use openraft_rt::AsyncRuntime;
 
 use super::handshake::Endpoint;
+use super::network::Blocked;
 use super::node::Node;
 use super::{SimMember, World, nanos};
 use crate::machine_id::MachineId;
@@ -123,6 +124,15 @@ impl World {
             let member = self.member(id)?.status().id;
             let run = self.group(id);
             let has_written = self.test_write(id, 0, WRITE_TIME_MAX).await.is_ok();
+            if has_written && self.has_silenced_connections(id) {
+                // Reads have a connection of their own, so they may hang while writes pass. The doctor may rightly report that.
+                let reader = self.member(id)?;
+                let reading = self.run_on(id, async move { reader.read_barrier().await });
+                SimRuntime::timeout(PROGRESS_CHECK_TIME_MAX / 2, reading.boxed())
+                    .await
+                    .ok()??
+                    .ok()?;
+            }
             let is_same_run = self.group(id) == run && self.is_running(id);
             (is_same_run && (!has_written || self.now() <= deadline))
                 .then_some((member.0, has_written))
@@ -134,6 +144,13 @@ impl World {
             members.insert(id);
         }
         truth
+    }
+
+    /// True if a closed port drops the packets of some connections that a machine has opened.
+    fn has_silenced_connections(&self, id: MachineId) -> bool {
+        let is_silenced =
+            |to| self.state().links.blocked_since((id, to), Blocked::Dropped).is_some();
+        self.machines().into_iter().any(is_silenced)
     }
 
     fn leaders_term(&self) -> Option<u64> {

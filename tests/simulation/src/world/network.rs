@@ -144,7 +144,7 @@ impl Links {
         }
     }
 
-    fn blocked_since(&self, made: Way, how: Blocked) -> Option<u64> {
+    pub(super) fn blocked_since(&self, made: Way, how: Blocked) -> Option<u64> {
         self.blocked.iter().find(|it| (it.0, it.1) == (made, how)).map(|(.., since)| *since)
     }
 
