@@ -2,9 +2,10 @@
 //!
 //! The empty members are a world of their own, and start while the old cluster still runs: for them it is behind a partition, and
 //! they may be a test copy with production's flags. The old cluster may fall silent and come back before it is lost for good.
-//! Faults interrupt the restore. In the end the new cluster has to serve and to upload, and the operator gives no command but the
-//! one that an ambiguous bucket asks for.
+//! Faults interrupt the restore. In the end the new cluster has to serve and to upload, and the operator does only what the
+//! message of a waiting member asks for.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ use crate::machine_id::MachineId;
 use crate::profile::Profile;
 use crate::switches::{AutopilotSwitch, Switches};
 use crate::workload::connection::ClientWorld;
+use crate::world::disk_layout::DATA_DIR;
 use crate::world::{World, nanos};
 
 const LOOK: Duration = Duration::from_millis(50);
@@ -182,7 +184,7 @@ impl World {
             format_args!("{machines:?}: {kind}, wiped: {is_wipe}"),
         );
         match kind {
-            _ if is_wipe => machines.iter().for_each(|id| self.empty_disk(*id)),
+            _ if is_wipe => machines.iter().for_each(|id| self.wipe_during_restore(*id)),
             4 => machines.iter().for_each(|id| self.set_halted(*id, true)),
             5 => self.cut_from_bucket(&machines, time),
             _ => machines.iter().for_each(|id| self.cut_power(*id)),
@@ -194,6 +196,34 @@ impl World {
         }
     }
 
+    fn wipe_during_restore(&self, id: MachineId) {
+        let member = self.member_id(id);
+        self.state().backups.wiped_members.extend(member);
+        self.empty_disk(id);
+    }
+
+    /// Wipes all members again if one waits for a member that was wiped before its URL was known. Nothing else ends that wait,
+    /// and its message asks for it. False if there is no such wait.
+    fn give_up_wiped_caller(&self) -> bool {
+        let wiped = std::mem::take(&mut self.state().backups.wiped_members);
+        let waits = |id: MachineId| {
+            let file = self.on_disk(id, |disk| disk.contents(&Path::new(DATA_DIR).join("holders")));
+            let file = file.and_then(Result::ok).unwrap_or_default();
+            let lines = String::from_utf8_lossy(&file);
+            lines.lines().any(|line| wiped.iter().any(|member| line.trim() == member.to_string()))
+        };
+        let machines = self.machines();
+        if machines.iter().any(|id| self.member(*id).is_some())
+            || !machines.iter().copied().any(waits)
+        {
+            return false;
+        }
+        self.note_fault("backups: all wiped again", format_args!("{machines:?}"));
+        machines.iter().for_each(|id| self.empty_disk(*id));
+        machines.iter().for_each(|id| self.start(*id));
+        true
+    }
+
     /// True if a leader has begun to give a majority its votes.
     fn has_majority(&self) -> bool {
         self.machines().into_iter().for_each(|id| self.see_log(id));
@@ -202,11 +232,13 @@ impl World {
 
     /// Waits until all members are one cluster, and take writes. False, and wrong, if they do not.
     async fn await_service(&self) -> bool {
-        let deadline = self.now() + nanos(RECOVERY_ELECTIONS * self.profile().election_timeout);
+        let mut deadline = self.now() + nanos(RECOVERY_ELECTIONS * self.profile().election_timeout);
         for id in self.machines() {
             let time_max = 4 * self.profile().election_timeout;
             while !self.has_recovered() || self.test_write(id, 0, time_max).await.is_err() {
-                if self.now() >= deadline {
+                if self.now() >= deadline && self.give_up_wiped_caller() {
+                    deadline = self.now() + nanos(self.recovery_time());
+                } else if self.now() >= deadline {
                     self.note_wrong(format_args!("a restored cluster does not serve: {id}"));
                     return false;
                 }

@@ -22,7 +22,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use kvorum_types::ClusterId;
+use kvorum_types::{ClusterId, MemberId};
 
 use self::bucket::Bucket;
 use self::claims::Claim;
@@ -59,6 +59,8 @@ pub(super) struct Backups {
     takeover_count: u64,
     /// True if the last look of an empty member has found the bucket ambiguous.
     is_ambiguous: bool,
+    /// The members whose disks were wiped during a restore.
+    wiped_members: Vec<MemberId>,
 }
 
 impl World {
