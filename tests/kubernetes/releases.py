@@ -1,5 +1,6 @@
 """A release of the Helm chart, and a client that writes to it without a break."""
 
+import base64
 import json
 import subprocess
 import sys
@@ -27,6 +28,8 @@ BASE_VALUES: Object = {"image": f"{IMAGE}:1", "extraArgs": ["--heartbeat-interva
 WRITE_PAUSE_SECONDS = 0.2
 # The number of writes that `verify` waits for.
 VERIFIED_WRITES = 5
+# The request that lists the keys of a `Writer`.
+LIST_WRITES = ("get", "load/", "--prefix", "--keys-only")
 
 
 def kubectl(*arguments: str) -> str:
@@ -133,18 +136,28 @@ class Release:
         """Runs `kubectl exec` in a pod."""
         return self.pods.execute(f"{self.name}-{number}", *arguments)
 
+    def report(self, number: int = 0, *flags: str) -> Object:
+        """The report of `doctor` in a pod."""
+        printed = self.execute(number, "kvorumctl", *flags, "doctor", "-w", "json").stdout
+        reports: list[Object] = [json.loads(line) for line in printed.splitlines() if line.startswith("{")]
+        expect(reports, f"doctor has no report: {printed}")
+        return reports[0]
+
     def findings(self, *flags: str) -> set[str]:
         """The kinds of findings of `doctor` in the first pod."""
-        printed = self.execute(0, "kvorumctl", *flags, "doctor", "-w", "json").stdout
-        reports = [json.loads(line) for line in printed.splitlines() if line.startswith("{")]
-        expect(reports, f"doctor has no report: {printed}")
-        return {finding["kind"] for finding in reports[0]["findings"]}
+        return {finding["kind"] for finding in self.report(0, *flags)["findings"]}
 
 
 class Write(NamedTuple):
     key: str
     revision: int
     acknowledged_at: float
+
+
+def absent(writes: list[Write], answer: Object) -> list[Write]:
+    """The writes that an answer to `LIST_WRITES` lacks. Keys count too, because a later write may reuse a lost one's revision."""
+    found = {(base64.b64decode(pair["key"]).decode(), pair["mod_revision"]) for pair in answer.get("kvs", [])}
+    return [write for write in writes if (write.key, write.revision) not in found]
 
 
 class Writer:
@@ -172,9 +185,9 @@ class Writer:
         count = len(self.acknowledged) + VERIFIED_WRITES
         wait_for("new writes", lambda: len(self.acknowledged) >= count)
         expected = list(self.acknowledged)
-        found = {pair["mod_revision"] for pair in self.release.ask("get", "load/", "--prefix", "--keys-only")["kvs"]}
+        answer = self.release.ask(*LIST_WRITES)
         print(f"{len(expected)} writes acknowledged; errors so far: {self.errors}")
-        return [write for write in expected if write.revision not in found]
+        return absent(expected, answer)
 
     def verify(self) -> None:
         missing = self.missing()
