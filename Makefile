@@ -140,7 +140,7 @@ clean-peers: ## Removes the programs that tests and benchmarks have fetched.
 
 ##@ What operators do
 
-.PHONY: operations upgrade console s3 witness
+.PHONY: operations upgrade console s3 stores witness
 
 operations: ## Types the commands of docs/operate/operations.md, without and with users and TLS, with a real etcd for the migrations.
 	$(TEST_PROGRAMS)
@@ -151,6 +151,12 @@ s3: ## Backs up to SeaweedFS, through a proxy with faults, and to Azurite, and r
 	$(TEST_PROGRAMS)
 	weed=$$(tests/backups/fetch-seaweedfs) && azurite=$$(tests/backups/fetch-azurite) && \
 		PATH="$$PATH:$$weed:$$azurite" $(ISOLATE) tests/backups/run
+
+stores: ## Runs `kvorum location check`, a failover and a restore on SeaweedFS, Azurite, MinIO and Ceph (needs micromamba and apt-get).
+	$(TEST_PROGRAMS)
+	weed=$$(tests/backups/fetch-seaweedfs) && azurite=$$(tests/backups/fetch-azurite) && \
+		minio=$$(tests/backups/fetch-minio) && ceph=$$(tests/backups/fetch-ceph) && \
+		PATH="$$minio:$$ceph:$$PATH:$$weed:$$azurite" $(ISOLATE) tests/backups/stores $(ARGS)
 
 witness: N = 7
 witness: ## Kills, cuts and wipes members with a witness in SeaweedFS N times, up to 100 a cluster, under Go's client (N=7).

@@ -1,4 +1,4 @@
-"""The servers that stand in for the clouds: SeaweedFS for S3, and Azurite for Azure. Both listen on 127.0.0.1."""
+"""The servers that stand in for the clouds: SeaweedFS, MinIO and Ceph for S3, and Azurite for Azure. All listen on 127.0.0.1."""
 
 import base64
 import contextlib
@@ -9,6 +9,7 @@ import json
 import os
 import subprocess
 import time
+import uuid
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
@@ -62,6 +63,63 @@ def seaweedfs(folder: Path) -> Iterator[int]:
     with running(command, folder, {}):
         wait_for("SeaweedFS", lambda: request(ports[0], "PUT", "/bucket") == http.client.OK)
         yield ports[0]
+
+
+@contextlib.contextmanager
+def minio(folder: Path) -> Iterator[int]:
+    """Yields the port of a MinIO on one drive, with the empty bucket `bucket`."""
+    port = free_ports(1)[0]
+    command = ["minio", "server", f"--address=127.0.0.1:{port}", f"--certs-dir={folder}/certificates", f"{folder}/drive"]
+    variables = {"MINIO_ROOT_USER": KEY_ID, "MINIO_ROOT_PASSWORD": SECRET, "MINIO_BROWSER": "off", "MINIO_UPDATE": "off"}
+    with running(command, folder, variables):
+        wait_for("MinIO", lambda: s3_create_bucket(port) == http.client.OK)
+        yield port
+
+
+@contextlib.contextmanager
+def ceph(folder: Path) -> Iterator[int]:
+    """Yields the port of Ceph's S3 gateway, with the empty bucket `bucket`. Behind it are one monitor and one OSD in memory."""
+    port, monitor_port = free_ports(2)
+    cluster_id = str(uuid.uuid4())
+    monitor = f"[v2:127.0.0.1:{monitor_port}]"
+    settings = {
+        "fsid": cluster_id, "mon_host": monitor, "public_addr": "127.0.0.1", "cluster_addr": "127.0.0.1",
+        "auth_cluster_required": "none", "auth_service_required": "none", "auth_client_required": "none",
+        # The gateway's default is an encrypted connection to the monitor, which needs the keys that this cluster does not have.
+        "ms_mon_client_mode": "crc",
+        "run_dir": folder, "crash_dir": folder, "admin_socket": "", "log_file": folder / "$name.log",
+        "mon_cluster_log_file": folder / "cluster.log", "mon_data": folder / "monitor", "mon_data_avail_crit": 0,
+        "osd_data": folder / "osd", "osd_objectstore": "memstore", "osd_crush_chooseleaf_type": 0,
+        "osd_pool_default_size": 1, "osd_pool_default_pg_num": 1, "osd_pool_default_pgp_num": 1,
+        "rgw_data": folder, "rgw_frontends": f"beast endpoint=127.0.0.1:{port}", "rgw_thread_pool_size": 16,
+    }
+    (folder / "ceph.conf").write_text("[global]\n" + "".join(f"{name} = {value}\n" for name, value in settings.items()))
+    (folder / "osd").mkdir()
+    variables = {"CEPH_CONF": f"{folder}/ceph.conf"}
+
+    def prepare(*command: str) -> None:
+        done = subprocess.run(command, capture_output=True, text=True, check=False, cwd=folder, env=os.environ | variables,
+                              timeout=WAIT_SECONDS_MAX)
+        assert done.returncode == 0, f"{command[0]}: {done.stderr}"
+
+    with contextlib.ExitStack() as daemons:
+        prepare("monmaptool", "--create", "--fsid", cluster_id, "--addv", "a", monitor, "monmap")
+        prepare("ceph-mon", "--id=a", "--mkfs", "--monmap=monmap")
+        daemons.enter_context(running(["ceph-mon", "--id=a", "--foreground"], folder, variables))
+        prepare("ceph-osd", "--id=0", "--mkfs", "--no-mon-config")
+        daemons.enter_context(running(["ceph-osd", "--id=0", "--foreground"], folder, variables))
+        prepare("radosgw-admin", "user", "create", "--uid=kvorum", "--display-name=kvorum", f"--access-key={KEY_ID}",
+                f"--secret={SECRET}")
+        daemons.enter_context(running(["radosgw", "--foreground"], folder, variables))
+        wait_for("Ceph", lambda: s3_create_bucket(port) == http.client.OK)
+        yield port
+
+
+def s3_create_bucket(port: int) -> int | None:
+    """Creates the bucket `bucket`. The request has AWS' signature of version 2, which is short, and which both servers take."""
+    date = email.utils.formatdate(usegmt=True)
+    signature = base64.b64encode(hmac.digest(SECRET.encode(), f"PUT\n\n\n{date}\n/bucket".encode(), "sha1")).decode()
+    return request(port, "PUT", "/bucket", {"Date": date, "Authorization": f"AWS {KEY_ID}:{signature}"})
 
 
 @contextlib.contextmanager
