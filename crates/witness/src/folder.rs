@@ -31,7 +31,12 @@ impl Folder {
     pub fn execute(&self, name: &str, call: Call) -> Answer {
         let text = match call {
             Call::Read => self.read(name),
-            Call::Create(text) => self.create(name, &text).map(|()| Some(text)),
+            Call::Create(text) => match self.create(name, &text) {
+                Err(error) if error.kind() == ErrorKind::AlreadyExists => {
+                    return Err(StoreError::Conflict);
+                }
+                created => created.map(|()| Some(text)),
+            },
             Call::Replace(expected, text) => {
                 let from = self.path(name, &expected.tag.unwrap_or_default());
                 match self.disk.rename(&from, &self.path(name, &text)) {

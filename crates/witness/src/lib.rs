@@ -1,5 +1,5 @@
 //! Internal to kvorum: the record of a witness in a bucket or a folder, and the rules by which members change it.
-//! This crate must never know a key, a value or a clock.
+//! This crate must never know a key or a value, and its rules must never know a clock.
 //!
 //! # Model
 //!
@@ -31,13 +31,22 @@
 //!   write raises a counter, which makes all earlier ones fail.
 //!
 //! `tests/model` checks this in every order of events. `kvorum_policy::witness` decides when a leader holds.
+//!
+//! # The location
+//!
+//! The proof assumes that conditional writes work. [`trial`] tests that on the real location before the witness gets its vote.
+//! A [`marker`] beside the record then tells a record that was deleted from a share that is not mounted.
 
+mod client;
 mod folder;
+pub mod marker;
 mod memory;
 mod record;
 mod rules;
 mod store;
+pub mod trial;
 
+pub use self::client::{Client, RETRY_TIME_MAX};
 pub use self::folder::Folder;
 pub use self::memory::Memory;
 pub use self::record::{Record, Vote, WitnessId};

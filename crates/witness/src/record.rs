@@ -7,7 +7,7 @@ use kvorum_types::{ClusterId, MemberId, Position};
 const FORMAT_VERSION: u64 = 1;
 
 /// The random id of one record. A witness that has lost its record gets a new id, as a wiped member does.
-#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+#[derive(Clone, Copy, Debug, Default, Eq, Ord, PartialEq, PartialOrd)]
 pub struct WitnessId(pub u64);
 
 /// A candidate or a leader in one term.
@@ -40,6 +40,14 @@ impl WitnessId {
     /// The name of the record in its location.
     pub fn name(self, cluster: ClusterId) -> String {
         format!("witness-{cluster}-{self}")
+    }
+
+    /// The cluster and the id in the name of a record. None for any other name.
+    pub fn of_name(name: &str) -> Option<(ClusterId, WitnessId)> {
+        let (cluster, id) = name.strip_prefix("witness-")?.split_once('-')?;
+        let cluster = ClusterId(u64::from_str_radix(cluster, 16).ok()?);
+        let id = WitnessId::parse(id)?;
+        (id.name(cluster) == name).then_some((cluster, id))
     }
 
     /// Reads an id as it is displayed.

@@ -14,7 +14,7 @@ pub trait Store: Debug + Send + Sync {
 pub enum Call {
     /// Reads the object.
     Read,
-    /// Writes the first text under a name that has never been used.
+    /// Writes the first text under a name that has never been used, or that has only had this text.
     Create(String),
     /// Writes a text durably, if the object still has this version.
     Replace(Version, String),

@@ -139,7 +139,11 @@ const PACKAGES: [Package; 30] = [
         layers: &[CORE, &["rustix"]],
     },
     Package { folder: "crates/heap", workspace: &["profile"], layers: &[CORE, JEMALLOC] },
-    Package { folder: "crates/witness", workspace: &["disk", "types"], layers: &[CORE] },
+    Package {
+        folder: "crates/witness",
+        workspace: &["disk", "types"],
+        layers: &[CORE, &["futures-util"]],
+    },
     Package { folder: "crates/wal", workspace: &["disk", "types"], layers: &[CORE] },
     Package {
         folder: "crates/mvcc",

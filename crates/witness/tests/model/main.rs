@@ -3,6 +3,9 @@
 //! Members crash and lose what they have not synced. A write to the record is applied at any time or never, and its answer
 //! comes at any time or never. A leader may hold at any time, so safety depends on no timeout.
 //!
+//! That covers a rate limit and an unmounted share, which only refuse or delay writes, and a holder that releases as it stops.
+//! The record may be deleted at any time. Two [`Flaw`]s of real stores break the protocol, which is why the trial looks for them.
+//!
 //! A message between members and its reply are one step. Changes of the members, copies of disks and damaged records are left
 //! to the simulation.
 
@@ -28,6 +31,16 @@ struct Cluster {
     /// The length of a log from which on a leader appends only its first entry.
     length_max: usize,
     bug: Option<Bug>,
+    flaw: Option<Flaw>,
+}
+
+/// A way in which a store applies a write although its condition no longer holds.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+enum Flaw {
+    /// The condition is ignored if the object is missing, as by MinIO before September 2025.
+    RevivesDeleted,
+    /// The condition is checked before another write is applied, as in an SMB rename.
+    ChecksEarly,
 }
 
 /// A duty that the members neglect.
@@ -39,8 +52,14 @@ enum Bug {
     ReleasesEarlierPosition,
 }
 
-const TWO: Cluster =
-    Cluster { voter_count: 2, candidate_count: 2, term_max: 3, length_max: 2, bug: None };
+const TWO: Cluster = Cluster {
+    voter_count: 2,
+    candidate_count: 2,
+    term_max: 3,
+    length_max: 2,
+    bug: None,
+    flaw: None,
+};
 
 impl Model for Cluster {
     type State = State;
@@ -101,5 +120,15 @@ fn each_neglected_duty_loses_a_write_or_serves_a_stale_read() {
         let checker = checker.finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
         let is_broken = |property| checker.discovery(property).is_some();
         assert!(is_broken(COMPLETE) || is_broken(FRESH), "{bug:?} does no harm");
+    }
+}
+
+#[test]
+fn each_flaw_of_a_store_breaks_the_protocol() {
+    for flaw in [Flaw::RevivesDeleted, Flaw::ChecksEarly] {
+        let checker = Cluster { flaw: Some(flaw), ..TWO }.checker();
+        let checker = checker.finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
+        let is_broken = |property| checker.discovery(property).is_some();
+        assert!([ONE_LEADER, COMPLETE, FRESH].into_iter().any(is_broken), "{flaw:?} does no harm");
     }
 }

@@ -20,6 +20,8 @@ pub(crate) struct Member {
     pub(crate) in_flight: Option<Record>,
     /// An earlier write that is on its way too.
     pub(crate) delayed: Option<Record>,
+    /// A write whose condition no longer holds. Only a store with a flaw can apply it.
+    pub(crate) outdated: Option<Record>,
     /// The request whose answer the member waits for, and true once it is applied.
     pub(crate) awaited: Option<(Request, bool)>,
 }
@@ -49,6 +51,8 @@ pub(crate) struct State {
     pub(crate) voter_count: usize,
     pub(crate) members: [Member; VOTERS_MAX],
     pub(crate) record: Record,
+    /// True while the location has no record.
+    pub(crate) is_deleted: bool,
     /// The log that the leader of each term has committed.
     pub(crate) committed: [Log; LENGTH_MAX],
 }

@@ -4,7 +4,7 @@ use kvorum_types::MemberId;
 use kvorum_witness::{Record, Request, Vote};
 
 use crate::state::{Leader, Log, Member, Role, State};
-use crate::{Bug, Cluster};
+use crate::{Bug, Cluster, Flaw};
 
 /// A step of one member, or of one of its writes to the record.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -21,6 +21,8 @@ pub(crate) enum Step {
     Release,
     ApplyWrite,
     ApplyDelayedWrite,
+    ApplyOutdatedWrite,
+    DeleteRecord,
     ReceiveAnswer,
 }
 
@@ -29,7 +31,9 @@ impl Step {
         use Step::*;
         let own = [Stand, Append, Sync, Crash, AskWitness, Hold, Acknowledge, Release];
         let messages = (0..voter_count).flat_map(|to| [AskMember(to), Replicate(to)]);
-        own.into_iter().chain([ApplyWrite, ApplyDelayedWrite, ReceiveAnswer]).chain(messages)
+        let of_store =
+            [ApplyWrite, ApplyDelayedWrite, ApplyOutdatedWrite, DeleteRecord, ReceiveAnswer];
+        own.into_iter().chain(of_store).chain(messages)
     }
 }
 
@@ -81,16 +85,26 @@ impl State {
             }
             Step::Release => self.release(cluster, id)?,
             Step::ApplyWrite => {
-                let record = member.in_flight?;
+                let record = member.in_flight.take()?;
                 member.awaited = member.awaited.map(|(request, _)| (request, true));
-                self.write(record);
+                self.write(cluster, Some(record));
             }
             Step::ApplyDelayedWrite => {
                 let record = member.delayed?;
-                self.write(record);
+                self.write(cluster, Some(record));
             }
+            Step::ApplyOutdatedWrite
+                if self.is_deleted || cluster.flaw == Some(Flaw::ChecksEarly) =>
+            {
+                let record = member.outdated.take()?;
+                member.awaited = member.awaited.map(|(request, _)| (request, true));
+                self.write(cluster, Some(record));
+            }
+            Step::DeleteRecord => self.write(cluster, None),
             Step::ReceiveAnswer => self.receive_answer(id)?,
-            Step::Stand | Step::Append | Step::AskWitness => return None,
+            Step::Stand | Step::Append | Step::AskWitness | Step::ApplyOutdatedWrite => {
+                return None;
+            }
         }
         if let Some(log) = self.on_quorum(id, true) {
             self.committed[usize::from(self.members[id].term)] = log;
@@ -173,21 +187,27 @@ impl State {
 
     /// Reads the record, and sends a write. The member's last request has timed out then.
     fn send(&mut self, id: usize, request: Request) -> Option<()> {
-        let next = self.record.apply(self.vote(id), request).ok()?;
+        let next = self.record.apply(self.vote(id), request).ok().filter(|_| !self.is_deleted)?;
         let member = &mut self.members[id];
+        member.outdated = None;
         member.delayed = member.in_flight.replace(next).filter(|earlier| *earlier != next);
         member.awaited = Some((request, false));
         Some(())
     }
 
-    /// The new counter fails the condition of every write in flight. These are dropped, so the model can forget the counter.
-    fn write(&mut self, record: Record) {
-        assert!(record.counter > self.record.counter);
-        self.record = Record { counter: 0, ..record };
+    /// Writes the record, or deletes it. Either fails the condition of every write in flight. A sound store never applies these, so
+    /// they are dropped, and the model can forget the counter.
+    fn write(&mut self, cluster: &Cluster, record: Option<Record>) {
+        assert!(record.is_none_or(|record| record.counter > self.record.counter));
+        self.record = Record { counter: 0, ..record.unwrap_or_default() };
+        self.is_deleted = record.is_none();
         for member in &mut self.members {
-            member.in_flight = None;
+            let outdated = member.in_flight.take().or(member.outdated);
+            member.outdated = outdated.filter(|_| cluster.flaw.is_some());
             member.delayed = None;
-            member.awaited.take_if(|(_, is_applied)| !*is_applied);
+            if member.outdated.is_none() {
+                member.awaited.take_if(|(_, is_applied)| !*is_applied);
+            }
         }
     }
 
