@@ -55,7 +55,7 @@ pub use fetch::{Fetched, Progress, Selection, fetch, fetch_span};
 pub use health::Health;
 pub use hold::{FreeSpace, Hold, Holding};
 pub use keys::{Identities, Recipients};
-pub use location::{Location, Store, Upload};
+pub use location::{Capability, Location, Store, Upload};
 pub use name::{Dated, Object, Point, Stamp, TimelineId, utc};
 pub use plan::Target;
 pub use prune::Pruning;
@@ -63,7 +63,7 @@ pub use reach::Reach;
 pub use retention::Retention;
 pub use sharing::{Landmark, Sharing};
 #[cfg(feature = "stores")]
-pub use stores::{Access, Executor, open_witness};
+pub use stores::{Access, Executor, Purpose, WitnessLocation, open_witness};
 pub use timeline::{Span, Timeline};
 pub use upload::{
     Done, Event, Job, Saved, Source, UploadOptions, Uploader, heartbeat_interval,

@@ -1,5 +1,5 @@
 //! Entry point of the executable `kvorum`: `kvorum [flags]`, `kvorum dev`, `kvorum wal`, `kvorum snapshot`,
-//! `kvorum inspect`, `kvorum forget`, `kvorum migrate`, `kvorum replace-etcd`, `kvorum downgrade-layout`.
+//! `kvorum inspect`, `kvorum forget`, `kvorum witness`, `kvorum location`, `kvorum migrate`, `kvorum replace-etcd`, `kvorum downgrade-layout`.
 //!
 //! | exit code | after |
 //! |---|---|
@@ -70,6 +70,12 @@ fn run_collected(arguments: Vec<OsString>, environment: Vec<(OsString, OsString)
         Action::Inspect(settings) => exit_code(inspect::inspect(&settings)),
         Action::Forget(settings) => {
             on_runtime(async { Ok(exit_code(inspect::forget(&settings).await)) })
+        }
+        #[cfg(feature = "backup")]
+        Action::Witness(command) => exit_code(super::witness::run(&command)),
+        #[cfg(not(feature = "backup"))]
+        Action::Witness(_) => {
+            exit_code(Err("kvorum-server is built without the feature `backup`".into()))
         }
         Action::Wal(command) => wal::run(&command),
         Action::Snapshot(action) => run_snapshot(action),

@@ -14,3 +14,5 @@ mod replace_etcd;
 mod snapshot;
 mod systemd;
 mod wal;
+#[cfg(feature = "backup")]
+mod witness;

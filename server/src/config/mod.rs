@@ -57,6 +57,9 @@ pub(crate) use commands::service::EtcdSettings;
 pub use commands::snapshot::{DrillSettings, LocationCommand, SalvageSettings, SnapshotOutput};
 pub(crate) use commands::snapshot::{LocationAction, RestoreArguments, SnapshotAction};
 pub use commands::wal::{WalAction, WalCommand};
+#[cfg(feature = "backup")]
+pub(crate) use commands::witness::WitnessAction;
+pub use commands::witness::WitnessCommand;
 pub use compat::backend::{BackendKind, KeptStores};
 pub use compat::config::{Config, MemberOptions, Operations, ProcessOptions};
 #[allow(deprecated, reason = "programs written for 0.1.0 call it")]

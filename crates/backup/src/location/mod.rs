@@ -3,17 +3,18 @@
 //! A store has one level of folders: an object's name is `folder/file` or `file`. The module `stores` implements it for
 //! folders and buckets, and a simulation does so in memory. Nothing here knows a runtime, a clock or a cloud.
 
+mod capabilities;
 mod transfer;
 
 use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kvorum_types::ClusterId;
 
 use crate::error::Error;
 use crate::name::TimelineId;
 
+pub use self::capabilities::Capability;
 pub(crate) use self::transfer::Reader;
 
 /// Named objects, each of which appears whole or not at all.
@@ -121,15 +122,6 @@ impl Location {
             Err(Error::Refused(_)) if self.store.size(name)?.is_some() => Ok(()),
             written => written,
         }
-    }
-
-    /// Deletes the records of a cluster's witness, so that a member of that cluster cannot go on alone. Returns their number.
-    pub fn delete_witness_records(&self, cluster: ClusterId) -> Result<usize, Error> {
-        let prefix = format!("witness-{cluster}-");
-        let mut records = self.store.list("")?;
-        records.retain(|(name, _)| name.starts_with(&prefix));
-        records.iter().try_for_each(|(name, _)| self.store.delete(name))?;
-        Ok(records.len())
     }
 
     pub(crate) fn store(&self) -> &dyn Store {

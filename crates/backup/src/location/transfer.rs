@@ -9,7 +9,7 @@ use crate::error::Error;
 use crate::name::Object;
 
 /// The size of one request. S3 takes parts from 5 MiB on, and 10,000 of them.
-const CHUNK_BYTES: usize = 8 << 20;
+pub(super) const CHUNK_BYTES: usize = 8 << 20;
 
 /// A chunk that could not be read is requested again so often, so that one failure does not abort a long restore.
 const READ_RETRIES_MAX: usize = 3;

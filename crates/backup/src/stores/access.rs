@@ -1,6 +1,7 @@
 //! The variables that configure a bucket's client.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::str::FromStr;
 
 /// The means to sign requests.
@@ -10,8 +11,27 @@ pub struct Access {
     pub variables: BTreeMap<String, String>,
     /// True if the cloud's metadata address may be asked for credentials.
     pub uses_instance: bool,
-    /// True if the caller cannot wait for retries, and makes its own.
-    pub fails_fast: bool,
+    /// The use of the location.
+    pub purpose: Purpose,
+}
+
+/// The use of a location. Errors call the location by it.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub enum Purpose {
+    /// Backups, whose requests are retried for a while.
+    #[default]
+    Backups,
+    /// A witness, which cannot wait for retries, and makes its own.
+    Witness,
+}
+
+impl fmt::Display for Purpose {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Purpose::Backups => "backup location",
+            Purpose::Witness => "witness location",
+        })
+    }
 }
 
 /// The variables of one cloud, by the keys of its builder in `object_store`. Of two with one key, the later counts.
@@ -26,7 +46,7 @@ impl Access {
         Access {
             variables: std::env::vars_os().filter_map(text).collect(),
             uses_instance,
-            fails_fast: false,
+            purpose: Purpose::Backups,
         }
     }
 
@@ -87,9 +107,9 @@ impl<Key: PartialEq> Settings<Key> {
 }
 
 /// The error for a bucket without credentials. `variables` are the usual ones of its cloud.
-pub(super) fn needs_credentials(variables: &str) -> String {
+pub(super) fn needs_credentials(access: &Access, variables: &str) -> String {
     format!(
-        "the backup location needs credentials: set {variables}, or let --backup-instance-credentials ask the cloud's \
-         metadata address"
+        "the {} needs credentials: set {variables}, or let --backup-instance-credentials ask the cloud's metadata address",
+        access.purpose
     )
 }

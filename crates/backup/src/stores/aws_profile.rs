@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use super::access::Access;
+use super::access::{Access, Purpose};
 use super::inputs::Inputs;
 
 /// The settings that mark a kind of profile which cannot be used, and the name of that kind.
@@ -35,7 +35,7 @@ impl Profile {
         }
         profile.add_section(&config, &format!("profile {name}"));
         profile.add_section(&credentials, name);
-        match profile.check(name) {
+        match profile.check(name, access.purpose) {
             Ok(()) => Ok(Some(profile)),
             // It may be meant for other programs.
             Err(_) if access.uses_instance => Ok(None),
@@ -73,7 +73,7 @@ impl Profile {
         }
     }
 
-    fn check(&self, name: &str) -> Result<(), String> {
+    fn check(&self, name: &str, purpose: Purpose) -> Result<(), String> {
         let has_keys =
             self.get("aws_access_key_id").is_some() && self.get("aws_secret_access_key").is_some();
         // Keys in an SSO profile are its exported credentials. Those beside a role only serve to assume it.
@@ -86,7 +86,7 @@ impl Profile {
                  aws_secret_access_key"
             )),
             None => Err(format!(
-                "the backup location needs credentials: there is no AWS profile {name} with aws_access_key_id and \
+                "the {purpose} needs credentials: there is no AWS profile {name} with aws_access_key_id and \
                  aws_secret_access_key"
             )),
         }

@@ -64,8 +64,8 @@ fn check_credentials(access: &Access, settings: &Settings<Key>) -> Result<(), St
             format!("{kind} ({variable}) is not supported: set {USUAL_VARIABLES}")
         }
         None if access.uses_instance => {
-            "the backup location needs AZURE_STORAGE_ACCOUNT_NAME".to_owned()
+            format!("the {} needs AZURE_STORAGE_ACCOUNT_NAME", access.purpose)
         }
-        None => needs_credentials(USUAL_VARIABLES),
+        None => needs_credentials(access, USUAL_VARIABLES),
     })
 }

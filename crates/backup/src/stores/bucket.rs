@@ -18,9 +18,13 @@ use crate::error::Error;
 use crate::location::{Store, Upload};
 
 /// Marks of a refused request. For listings and bulk deletes, `object_store` has the status only in its error's text.
-const REFUSALS: [&str; 3] = ["status code: 403", "(code: 403)", "(code: AccessDenied)"];
+const REFUSALS: [&str; 4] =
+    ["status code: 403", "(code: 403)", "(code: AccessDenied)", "ObjectLockedByBucketPolicy"];
 
-/// Marks of a conflict. As the answer to a delete, it means that the object is locked.
+/// Marks of a missing bucket. Its status is 404, as that of a missing object is.
+const NO_BUCKET: [&str; 2] = ["NoSuchBucket", "ContainerNotFound"];
+
+/// Marks of a conflict. As the answer to a delete or to a write without a condition, it means that the object is locked.
 const CONFLICTS: [&str; 2] = ["status code: 409", "(code: 409)"];
 
 /// The mark of a range that begins after the end of its object.
@@ -115,7 +119,9 @@ impl Store for Bucket {
 
     fn put(&self, name: &str, bytes: Bytes) -> Result<(), Error> {
         let path = self.path(name);
-        self.request(async |store| store.put(&path, bytes.into()).await.map(drop))
+        self.request(async |store| {
+            refused_if_locked(&path, store.put(&path, bytes.into()).await).map(drop)
+        })
     }
 
     fn begin_upload(&self, name: &str) -> Result<Box<dyn Upload + '_>, Error> {
@@ -130,12 +136,8 @@ impl Store for Bucket {
 
     fn delete(&self, name: &str) -> Result<(), Error> {
         let path = self.path(name);
-        self.request(async |store| match store.delete(&path).await {
-            Err(error) if has_mark(&error, &CONFLICTS) => {
-                let path = path.to_string();
-                Err(object_store::Error::PermissionDenied { path, source: error.into() })
-            }
-            deleted => unless_missing(deleted).map(drop),
+        self.request(async |store| {
+            unless_missing(refused_if_locked(&path, store.delete(&path).await)).map(drop)
         })
     }
 
@@ -186,10 +188,24 @@ fn parts_below(folder: &Path, path: &Path) -> Vec<String> {
     path.prefix_match(folder).into_iter().flatten().map(|part| part.as_ref().to_owned()).collect()
 }
 
-/// Turns the error for a missing object into None.
-fn unless_missing<T>(answer: object_store::Result<T>) -> object_store::Result<Option<T>> {
+/// Turns a conflict into a refusal. Azure and R2 answer 409 for an immutable object, where S3 answers 403.
+fn refused_if_locked<T>(path: &Path, answer: object_store::Result<T>) -> object_store::Result<T> {
+    answer.map_err(|error| match has_mark(&error, &CONFLICTS) {
+        true => {
+            object_store::Error::PermissionDenied { path: path.to_string(), source: error.into() }
+        }
+        false => error,
+    })
+}
+
+/// Turns the error for a missing object into None. A missing bucket stays an error.
+pub(super) fn unless_missing<T>(
+    answer: object_store::Result<T>,
+) -> object_store::Result<Option<T>> {
     match answer {
-        Err(object_store::Error::NotFound { .. }) => Ok(None),
+        Err(error @ object_store::Error::NotFound { .. }) if !has_mark(&error, &NO_BUCKET) => {
+            Ok(None)
+        }
         answer => answer.map(Some),
     }
 }
@@ -223,6 +239,24 @@ mod tests {
         let connect = |_: &str, _: &Access, _: &mut _| Ok(Arc::new(InMemory::new()) as _);
         let client = ReloadingClient::new(connect, "bucket", &Access::default()).unwrap();
         Bucket::new(Arc::new(client), Path::from("kv"), Executor::new().unwrap())
+    }
+
+    #[test]
+    fn a_missing_bucket_is_no_missing_object_and_a_locked_object_is_a_refusal() {
+        let missing = |text: &str| {
+            let error = object_store::Error::NotFound { path: String::new(), source: text.into() };
+            unless_missing::<()>(Err(error))
+        };
+        assert!(matches!(missing("<Code>NoSuchKey</Code>"), Ok(None)));
+        assert!(missing("<Code>NoSuchBucket</Code>").is_err());
+        assert!(missing("<Code>ContainerNotFound</Code>").is_err());
+
+        let client = bucket().client().unwrap();
+        for text in ["status code: 409 Conflict", "(code: ObjectLockedByBucketPolicy)"] {
+            let error = object_store::Error::Generic { store: "bucket", source: text.into() };
+            let error = refused_if_locked::<()>(&Path::from("a"), Err(error)).unwrap_err();
+            assert!(matches!(failure(&error, &client), Error::Refused(_)), "{text}");
+        }
     }
 
     #[test]

@@ -14,7 +14,7 @@ use object_store::client::{
 use object_store::{BackoffConfig, ClientConfigKey as Key, ClientOptions, RetryConfig};
 use reqwest::{Certificate, ClientBuilder, NoProxy, Proxy};
 
-use super::access::Access;
+use super::access::{Access, Purpose};
 use super::errors::{transport_error, with_cause};
 use super::listing;
 use super::progress::{Progress, ResponseBody};
@@ -34,7 +34,7 @@ const USER_AGENT: &str = concat!("kvorum/", env!("CARGO_PKG_VERSION"));
 const _: () = assert!(BACKOFF_MIN.as_millis() * RETRIES_MAX as u128 >= 2_000);
 
 pub(super) fn retry_config(access: &Access) -> RetryConfig {
-    if access.fails_fast {
+    if access.purpose == Purpose::Witness {
         // One retry at once, for a pooled connection that the server has closed.
         let pause = Duration::from_millis(1);
         let backoff = BackoffConfig { init_backoff: pause, max_backoff: 2 * pause, base: 2.0 };

@@ -35,7 +35,7 @@ pub(super) fn connect(
     } else if let Some(path) = key_path(&settings) {
         _copy = use_key_file(&path, &mut settings, inputs)?;
     } else if !access.uses_instance {
-        return Err(needs_credentials("GOOGLE_APPLICATION_CREDENTIALS"));
+        return Err(needs_credentials(access, "GOOGLE_APPLICATION_CREDENTIALS"));
     }
     let mut builder = GoogleCloudStorageBuilder::new();
     for (key, value) in settings.0 {

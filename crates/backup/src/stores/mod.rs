@@ -4,7 +4,8 @@
 //! |---|---|
 //! | `url` | parses a location's URL, and opens its store |
 //! | `folder`, `bucket` | the two implementations of `Store` |
-//! | `witness` | the conditional writes of a witness in either |
+//! | `witness`, `conditional` | the conditional writes of a witness in either, and their form in a bucket |
+//! | `witness_location` | lists, retires and tests from outside a cluster |
 //! | `unfinished` | a folder's object while it is written |
 //! | `client` | a bucket's client, which is built again when a file with credentials changes |
 //! | `s3`, `aws_profile`, `google`, `azure` | the variables and credentials of each cloud |
@@ -19,6 +20,7 @@ mod aws_profile;
 mod azure;
 mod bucket;
 mod client;
+mod conditional;
 mod connector;
 mod errors;
 mod executor;
@@ -32,7 +34,9 @@ mod s3;
 mod unfinished;
 mod url;
 mod witness;
+mod witness_location;
 
-pub use self::access::Access;
+pub use self::access::{Access, Purpose};
 pub use self::executor::Executor;
 pub use self::witness::open_witness;
+pub use self::witness_location::WitnessLocation;

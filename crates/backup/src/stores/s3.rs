@@ -6,7 +6,7 @@ use object_store::ClientConfigKey;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key};
 use reqwest::Certificate;
 
-use super::access::{Access, Settings, needs_credentials};
+use super::access::{Access, Purpose, Settings, needs_credentials};
 use super::aws_profile::Profile;
 use super::client::Cloud;
 use super::connector::{Connector, retry_config};
@@ -45,6 +45,10 @@ fn settings(access: &Access, inputs: &mut Inputs) -> Result<Settings<Key>, Strin
     check_values(&settings)?;
     if settings.is_plain_http(&Key::Endpoint) || settings.is_plain_http(&Key::S3Endpoint) {
         settings.set_default(Key::Client(ClientConfigKey::AllowHttp), "true");
+    }
+    // A witness deletes one object at a time, and more servers understand a plain DELETE than the request for many.
+    if access.purpose == Purpose::Witness {
+        settings.set_default(Key::DisableBulkDelete, "true");
     }
     // A bucket with Object Lock refuses uploads that have no checksum.
     let calculation = access.get("AWS_REQUEST_CHECKSUM_CALCULATION").map(str::to_ascii_lowercase);
@@ -111,10 +115,11 @@ fn check_instance_credentials(access: &Access, settings: &Settings<Key>) -> Resu
     if !access.uses_instance {
         return Err(match access.with_prefix("AWS_CONTAINER_CREDENTIALS_").next() {
             Some((name, _)) => format!(
-                "the backup location needs credentials: those of {name} are used only with \
-                 --backup-instance-credentials"
+                "the {} needs credentials: those of {name} are used only with \
+                 --backup-instance-credentials",
+                access.purpose
             ),
-            None => needs_credentials("AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"),
+            None => needs_credentials(access, "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"),
         });
     }
     // `object_store` would ignore the URI, and take the role of the machine.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use object_store::path::Path;
 
-use super::access::Access;
+use super::access::{Access, Purpose};
 use super::bucket::Bucket;
 use super::client::{Connect, ReloadingClient};
 use super::executor::Executor;
@@ -33,7 +33,7 @@ pub(super) enum Target {
 
 impl Target {
     pub(super) fn open(url: &str, access: &Access) -> Result<Target, Error> {
-        let Url { scheme, bucket, prefix } = Url::parse(url)?;
+        let Url { scheme, bucket, prefix } = Url::parse(url, access.purpose)?;
         let connect: Connect = match (scheme, bucket.is_empty()) {
             ("file", true) if !prefix.is_root() => {
                 return Ok(Target::Folder(format!("/{prefix}").into()));
@@ -41,7 +41,7 @@ impl Target {
             ("s3", false) => s3::connect,
             ("gs", false) => google::connect,
             ("az", false) => azure::connect,
-            _ => return Err(bad_url("")),
+            _ => return Err(bad_url(access.purpose, "")),
         };
         let client = ReloadingClient::new(connect, bucket, access).map_err(Error::Setting)?;
         Ok(Target::Bucket(Arc::new(client), prefix))
@@ -56,7 +56,8 @@ struct Url<'a> {
 }
 
 impl Url<'_> {
-    fn parse(url: &str) -> Result<Url<'_>, Error> {
+    fn parse(url: &str, purpose: Purpose) -> Result<Url<'_>, Error> {
+        let bad_url = |detail| bad_url(purpose, detail);
         let (scheme, rest) = url.split_once("://").ok_or_else(|| bad_url(""))?;
         let (bucket, path) = rest.split_once('/').unwrap_or((rest, ""));
         if bucket.contains(['@', ':']) || (scheme != "file" && rest.contains('?')) {
@@ -71,9 +72,9 @@ impl Url<'_> {
 }
 
 /// The URL is not shown, since it may hold a credential.
-fn bad_url(detail: &str) -> Error {
+fn bad_url(purpose: Purpose, detail: &str) -> Error {
     Error::Setting(format!(
-        "a backup location is file:///PATH, s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH{detail}"
+        "a {purpose} is file:///PATH, s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH{detail}"
     ))
 }
 
@@ -130,6 +131,16 @@ mod tests {
                 "{url}: {error}"
             );
         }
-        assert_eq!(Url::parse("file:///my%20disk/kv/").unwrap().prefix.as_ref(), "my disk/kv");
+        let url = Url::parse("file:///my%20disk/kv/", Purpose::Backups).unwrap();
+        assert_eq!(url.prefix.as_ref(), "my disk/kv");
+    }
+
+    #[test]
+    fn errors_about_a_witness_do_not_speak_of_backups() {
+        for url in ["/share", "s3://id:word@b", "s3://bucket", "gs://bucket", "az://container"] {
+            let error = crate::open_witness(url, Access::default(), Executor::new().unwrap());
+            let error = error.unwrap_err().to_string();
+            assert!(error.contains("witness location"), "{error}");
+        }
     }
 }

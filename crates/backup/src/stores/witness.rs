@@ -8,14 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_disk::RealDisk;
-use kvorum_witness::{Answer, Call, Folder, PendingAnswer, Store, StoreError, Stored, Version};
-use object_store::path::Path;
-use object_store::{Error as CloudError, ObjectStoreExt, PutMode, UpdateVersion};
+use kvorum_witness::{Answer, Call, Folder, PendingAnswer, Store, StoreError};
 use tokio::sync::Semaphore;
 
-use super::access::Access;
-use super::bucket::failure;
-use super::client::{Cloud, ReloadingClient};
+use super::access::{Access, Purpose};
+use super::client::ReloadingClient;
+use super::conditional::Objects;
 use super::executor::Executor;
 use super::url::Target;
 use crate::error::Error;
@@ -26,9 +24,6 @@ const CALLS_MAX: usize = 64;
 /// The time after which a request to a bucket is dropped.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(20);
 
-/// A longer object is no record, and is not read.
-const OBJECT_BYTES_MAX: u64 = 1024;
-
 struct WitnessStore {
     backend: Arc<Backend>,
     executor: Executor,
@@ -37,7 +32,7 @@ struct WitnessStore {
 
 enum Backend {
     Folder(Arc<Folder>),
-    Bucket(Arc<ReloadingClient>, Path),
+    Bucket(Arc<ReloadingClient>, Objects),
 }
 
 /// Checks the URL and the credentials of a witness's location. Makes no request.
@@ -46,11 +41,11 @@ pub fn open_witness(
     access: Access,
     executor: Executor,
 ) -> Result<Arc<dyn Store>, Error> {
-    let backend = match Target::open(url, &Access { fails_fast: true, ..access })? {
+    let backend = match Target::open(url, &Access { purpose: Purpose::Witness, ..access })? {
         Target::Folder(root) => {
             Backend::Folder(Arc::new(Folder::new(Arc::new(RealDisk::new()), root)))
         }
-        Target::Bucket(client, prefix) => Backend::Bucket(client, prefix),
+        Target::Bucket(client, prefix) => Backend::Bucket(client, Objects::new(prefix)),
     };
     let permits = Arc::new(Semaphore::new(CALLS_MAX));
     Ok(Arc::new(WitnessStore { backend: Arc::new(backend), executor, permits }))
@@ -73,8 +68,8 @@ impl Store for WitnessStore {
 
 impl Backend {
     async fn execute(&self, name: String, call: Call) -> Answer {
-        let (reloading, prefix) = match self {
-            Backend::Bucket(reloading, prefix) => (reloading.clone(), prefix),
+        let (reloading, objects) = match self {
+            Backend::Bucket(reloading, objects) => (reloading.clone(), objects),
             Backend::Folder(folder) => {
                 let folder = folder.clone();
                 let calling = tokio::task::spawn_blocking(move || folder.execute(&name, call));
@@ -87,45 +82,9 @@ impl Backend {
                 tokio::task::spawn_blocking(move || reloading.reload()).await.map_err(failed)?
             }
         };
-        let path = prefix.parts().chain(Path::from(name).parts()).collect();
-        let requesting = request(&client.cloud, &path, call);
-        match tokio::time::timeout(REQUEST_TIME_MAX, requesting).await.map_err(failed)? {
-            Ok(stored) => Ok(stored),
-            Err(CloudError::Precondition { .. } | CloudError::AlreadyExists { .. }) => {
-                Err(StoreError::Conflict)
-            }
-            Err(error) => Err(failed(failure(&error, &client))),
-        }
+        let requesting = objects.execute(&client, &name, call);
+        tokio::time::timeout(REQUEST_TIME_MAX, requesting).await.map_err(failed)?
     }
-}
-
-async fn request(
-    cloud: &Arc<dyn Cloud>,
-    path: &Path,
-    call: Call,
-) -> object_store::Result<Option<Stored>> {
-    let (mode, text) = match call {
-        Call::Read => return read(cloud, path).await,
-        Call::Delete => return cloud.delete(path).await.map(|()| None),
-        Call::Create(text) => (PutMode::Create, text),
-        Call::Replace(Version { tag, generation }, text) => {
-            (PutMode::Update(UpdateVersion { e_tag: tag, version: generation }), text)
-        }
-    };
-    let written = cloud.put_opts(path, text.clone().into(), mode.into()).await?;
-    Ok(Some(Stored { text, version: Version { tag: written.e_tag, generation: written.version } }))
-}
-
-async fn read(cloud: &Arc<dyn Cloud>, path: &Path) -> object_store::Result<Option<Stored>> {
-    let object = match cloud.get(path).await {
-        Ok(object) if object.meta.size <= OBJECT_BYTES_MAX => object,
-        Ok(_) | Err(CloudError::NotFound { .. }) => return Ok(None),
-        Err(error) => return Err(error),
-    };
-    let version =
-        Version { tag: object.meta.e_tag.clone(), generation: object.meta.version.clone() };
-    let text = String::from_utf8_lossy(&object.bytes().await?).into_owned();
-    Ok(Some(Stored { text, version }))
 }
 
 fn failed(error: impl fmt::Display) -> StoreError {

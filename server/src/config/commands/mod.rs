@@ -12,3 +12,4 @@ mod serve;
 pub(super) mod service;
 pub(super) mod snapshot;
 pub(super) mod wal;
+pub(super) mod witness;

@@ -11,6 +11,7 @@ use super::replace_etcd::{self, ReplaceEtcdSettings};
 use super::serve::{self, Serve};
 use super::snapshot::{self, SnapshotAction};
 use super::wal::{self, WalCommand};
+use super::witness::{self, WitnessCommand};
 use crate::config::error::ConfigError;
 use crate::config::flags::help;
 use crate::config::flags::settings::Diagnostics;
@@ -34,6 +35,8 @@ pub(crate) enum Action {
     Inspect(InspectSettings),
     /// Make a stopped member forget a fact that it has recorded.
     Forget(ForgetSettings),
+    /// Test a location, or show or retire its witnesses.
+    Witness(WitnessCommand),
     /// Rewrite a data directory for older versions.
     DowngradeLayout(DowngradeLayoutSettings),
     /// Convert the data of an etcd.
@@ -90,6 +93,7 @@ pub(crate) fn parse_action(
         Some("downgrade-layout") => Action::DowngradeLayout(downgrade_layout::parse(&arguments)?),
         Some("inspect") => Action::Inspect(inspect::parse_inspect(&arguments)?),
         Some("forget") => Action::Forget(inspect::parse_forget(&arguments)?),
+        Some("witness" | "location") => Action::Witness(witness::parse(&arguments)?),
         Some("replace-etcd") => Action::ReplaceEtcd(Box::new(replace_etcd::parse(arguments)?)),
         Some("wal") => Action::Wal(wal::parse(&arguments)?),
         Some("version") if arguments.len() == 1 => Action::Print(Program::of_process().version()),
@@ -120,6 +124,8 @@ fn usage_of(command: &str) -> Option<&'static str> {
         "inspect" => inspect::INSPECT_USAGE,
         "forget" => inspect::FORGET_USAGE,
         "wal" => wal::USAGE,
+        "witness" => witness::WITNESS_USAGE,
+        "location" => witness::LOCATION_USAGE,
         _ => return None,
     })
 }

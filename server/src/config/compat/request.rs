@@ -19,6 +19,7 @@ use crate::config::commands::snapshot::{
     SnapshotAction, SnapshotOutput,
 };
 use crate::config::commands::wal::WalCommand;
+use crate::config::commands::witness::WitnessCommand;
 use crate::config::flags::settings::Diagnostics;
 use crate::config::model::logs::LogOptions;
 use crate::config::request_error::RequestError;
@@ -73,6 +74,8 @@ pub enum Command {
     Inspect(InspectSettings),
     /// Make a stopped member forget a fact that it has recorded.
     Forget(ForgetSettings),
+    /// Test a location, or show or retire its witnesses.
+    Witness(WitnessCommand),
 }
 
 /// Arguments of `kvorum migrate` with the URLs of a running etcd.
@@ -189,6 +192,7 @@ pub fn read(
         Action::ReplaceEtcd(settings) => plain(Command::ReplaceEtcd(settings)),
         Action::Inspect(settings) => plain(Command::Inspect(settings)),
         Action::Forget(settings) => plain(Command::Forget(settings)),
+        Action::Witness(command) => plain(Command::Witness(command)),
         Action::Print(text) => plain(Command::Print(text)),
     };
     Ok(Request { command, warnings, notes })

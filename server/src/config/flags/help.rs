@@ -34,6 +34,12 @@ Usage:
   kvorum snapshot salvage DATA_DIR FILE
     Write a backup of what is left of a member that does not start.
 
+  kvorum location check URL
+    Test whether a folder or a bucket works for backups and for a witness.
+
+  kvorum witness show|retire URL
+    Print the witnesses in a location, or retire one before a cluster is forced or restored.
+
   kvorum downgrade-layout DATA_DIR [--wal-dir DIR]
     Rewrite the data directory of a stopped member, so that kvorum 0.1.0 and 0.2.0 start on it.
 

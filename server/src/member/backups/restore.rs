@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use futures_util::FutureExt;
 use kvorum_backup::{
-    AutomaticRestore, BUMP_REVISION, Decision, Error, Executor, Location, Restored, Watch, Watched,
-    utc,
+    Access, AutomaticRestore, BUMP_REVISION, Decision, Error, Executor, Location, Restored, Watch,
+    Watched, WitnessLocation, utc,
 };
 use kvorum_consensus::{
     BackupWait, Bootstrap, BootstrapError, Clock, Identity, Takeover, TakeoverError, WallClock,
@@ -280,8 +280,9 @@ impl Shared {
     /// is down must not keep the restored cluster from serving, so a failure is left to the operator.
     fn retire_witness(&self, executor: &Executor, cluster: ClusterId) {
         let Some(url) = &self.config.role.witness_url else { return };
-        let location = locations::open(url, &self.config.backup, executor);
-        match location.and_then(|location| location.delete_witness_records(cluster)) {
+        let access = Access::of_process(self.config.backup.uses_instance_credentials);
+        let location = WitnessLocation::open(url, access, executor.clone());
+        match location.and_then(|location| location.retire_all(cluster)) {
             Ok(0) => {}
             Ok(_) => {
                 info!(%cluster, "autopilot: deleted the witness record of the replaced cluster")
@@ -289,7 +290,7 @@ impl Shared {
             Err(error) => warn!(
                 %error,
                 records = format!("witness-{cluster}-*"),
-                "autopilot: cannot delete the witness record of the replaced cluster; delete it by hand"
+                "autopilot: cannot delete the witness record of the replaced cluster; run `kvorum witness retire`"
             ),
         }
     }
