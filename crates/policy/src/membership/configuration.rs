@@ -13,7 +13,7 @@
 //!  member, new peer URLs       old peer URLs            update the URLs
 //!  voter, started, keeps up    learner                  promote to voter
 //!  voter, its vote is due      learner                  promote to voter
-//!  an odd number of voters     the witness              remove the witness; also if its record is lost
+//!  an odd number of voters     all, and the witness     remove the witness; also if its record is lost
 //!  removed                     voter or learner         remove
 //!  removed, is this leader     voter                    transfer the leadership; the next leader removes it
 //!  an even number of voters    the same voters          add the witness, if its location is proven
@@ -39,7 +39,8 @@
 //! # Conditions for a promotion
 //!
 //! A vote comes late, when the member has started and keeps up, only if it makes the quorum larger: from one voter to two,
-//! from three to four. Until then the cluster tolerates as many faults as before.
+//! from three to four. Until then the cluster tolerates as many faults as before. A witness counts as a voter here. So a third
+//! member beside two and a witness waits until it has caught up, and the witness is removed only after that promotion.
 //!
 //! Any other vote is **due** at once, and so is one of two that wait. Operators count the listed voters. With one late
 //! vote beside an odd number of others, every majority of the listed voters holds a majority of openraft's. A due vote is
@@ -196,7 +197,9 @@ impl ConfigDiff {
 
     fn wants_witness(&self) -> bool {
         let voter_count = self.members.iter().filter(|member| !member.is_learner).count();
-        witness::is_useful(voter_count) && self.witness_change != Some(WitnessChange::Remove)
+        // Make before break: the witness stays until the voter that makes it needless has its vote.
+        let is_needed = witness::is_useful(voter_count) || self.waiting_voters().next().is_some();
+        is_needed && self.witness_change != Some(WitnessChange::Remove)
     }
 
     fn witness_step(&self, is_heard: impl Fn(u64) -> bool) -> Option<Step> {
@@ -427,6 +430,16 @@ mod tests {
         assert_eq!(step(&is, &wanted, &[W]), Some(Step::Remove(W)));
         assert_eq!(step(&is, &wanted, &[2]), Some(Step::Remove(2)));
         assert_eq!(step(&membership(&[1, W], &[]), &wanted, &[]), Some(Step::Remove(W)));
+    }
+
+    #[test]
+    fn the_witness_stays_until_a_third_voter_has_caught_up_and_votes() {
+        let wanted = members(&[1, 2, 3], &[]);
+        let is = membership(&[1, 2, W], &[3]);
+        assert_eq!(step(&is, &wanted, &[3, W]), None);
+        assert_eq!(step(&is, &wanted, &[2, 3]), None, "nor does a hold make the vote due");
+        assert_eq!(step(&is, &wanted, &[W]), Some(Step::Promote(3)));
+        assert_eq!(step(&membership(&[1, 2, 3, W], &[]), &wanted, &[W]), Some(Step::Remove(W)));
     }
 
     #[test]
