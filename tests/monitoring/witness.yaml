@@ -28,3 +28,22 @@ tests:
             exp_annotations:
               summary: A voter cannot use the witness, so the loss of another may stop the cluster.
               description: '`kvorumctl doctor` names the fault of 2.'
+  - name: the witness gets its vote in one cluster, and never in the other
+    interval: 1m
+    input_series:
+      - series: 'kvorum_witness_missing{job="a", instance="1"}'
+        values: '1 1 0x20'
+      - series: 'kvorum_witness_missing{job="b", instance="1"}'
+        values: '1x20'
+      - series: 'kvorum_witness_missing{job="b", instance="2"}'
+        values: '1x20'
+    alert_rule_test:
+      - eval_time: 9m
+        alertname: KvorumWitnessMissing
+      - eval_time: 10m
+        alertname: KvorumWitnessMissing
+        exp_alerts:
+          - exp_labels: {job: b, severity: warning}
+            exp_annotations:
+              summary: An even number of voters has no witness, so the loss of half of them stops the cluster.
+              description: b has --witness-url, but the witness has no vote. `kvorumctl doctor` gives the reason.

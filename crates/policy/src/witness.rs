@@ -3,7 +3,8 @@
 //! A hold puts new writes on fewer disks, so it begins only when the members cannot commit by themselves. A slow follower is
 //! waited for. The hold ends once a quorum of members keeps up, so that clients do not wait for a catch-up.
 //!
-//! A hold also shuts the other members out. So a leader that could not commit with the witness leaves it to them.
+//! A hold also shuts the other members out. So a leader that could not commit with the witness leaves it to them. And a
+//! holder that stops releases the witness if it has acknowledged nothing alone, so that the others can start without it.
 
 use std::time::Duration;
 
@@ -33,6 +34,8 @@ pub struct Facts {
     pub is_named: bool,
     /// True if its release has begun, or it is about to stop. It then waits for followers that are behind.
     pub wants_release: bool,
+    /// True if its clients are gone, and its process is about to end.
+    pub is_stopping: bool,
     /// The time for which it has synced none of the entries that wait.
     pub own_stall: Duration,
     /// The target and the age of a transfer that it has begun. It takes no more writes in this term.
@@ -73,7 +76,7 @@ pub enum Action {
     StepDown(MemberId),
     /// The position in the held record is due for an update.
     Refresh,
-    /// A quorum of members keeps up again.
+    /// A quorum of members keeps up again, or has everything from a holder that stops.
     StopAcknowledging,
     /// Writes this position, and no holder. This also serves as the regular check of the location.
     Release(Position),
@@ -102,17 +105,17 @@ pub fn silence_max(election_timeout: Duration) -> Duration {
 /// The next step, if there is one now.
 pub fn decide(facts: &Facts) -> Option<Action> {
     let is_due = |interval| facts.written_ago.is_none_or(|ago| ago >= interval);
-    match (facts.has_quorum_of_members(), facts.is_acknowledging) {
+    let covering = facts.replicated.filter(|last| *last >= facts.acknowledged);
+    let needs_no_hold = facts.has_quorum_of_members() || (facts.is_stopping && covering.is_some());
+    match (needs_no_hold, facts.is_acknowledging) {
         (false, _) if let Some((to, age)) = facts.transfer => {
             (age >= facts.election_timeout).then_some(Action::StepDown(to))
         }
+        (false, false) if facts.is_stopping => None,
         (false, false) => facts.could_commit_as_holder().then_some(Action::Hold),
         (false, true) => is_due(facts.check_interval / REFRESHES).then_some(Action::Refresh),
         (true, true) => Some(Action::StopAcknowledging),
-        (true, false) => {
-            let covering = facts.replicated.filter(|last| *last >= facts.acknowledged)?;
-            is_due(facts.check_interval).then_some(Action::Release(covering))
-        }
+        (true, false) => covering.filter(|_| is_due(facts.check_interval)).map(Action::Release),
     }
 }
 
@@ -159,6 +162,7 @@ mod tests {
             is_acknowledging,
             is_named: is_acknowledging,
             wants_release: false,
+            is_stopping: false,
             transfer: None,
             own_stall: SECOND / 2,
             acknowledged: REPLICATED,
@@ -200,6 +204,17 @@ mod tests {
         assert_eq!(decide(&stopped), Some(Action::Release(REPLICATED)));
         assert_eq!(decide(&Facts { replicated: None, ..stopped.clone() }), None);
         assert_eq!(decide(&Facts { acknowledged: Position::new(2, 21), ..stopped }), None);
+    }
+
+    #[test]
+    fn a_holder_that_stops_releases_only_if_it_has_acknowledged_nothing_alone() {
+        let stopping =
+            |is_acknowledging| Facts { is_stopping: true, ..facts("d", is_acknowledging) };
+        assert_eq!(decide(&stopping(true)), Some(Action::StopAcknowledging));
+        let releasing = Facts { written_ago: None, ..stopping(false) };
+        assert_eq!(decide(&releasing), Some(Action::Release(REPLICATED)));
+        assert_eq!(decide(&Facts { replicated: None, ..releasing }), None, "no new hold begins");
+        assert_eq!(decide(&Facts { acknowledged: Position::new(2, 21), ..stopping(true) }), None);
     }
 
     #[test]

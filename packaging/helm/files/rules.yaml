@@ -49,6 +49,16 @@ groups:
           summary: New writes are on only half of the voters' disks.
           description: '{{ $labels.instance }} goes on with the witness. Keep its disk, and start or replace the other members.'
 
+      - alert: KvorumWitnessMissing
+        expr: |
+          max by (job) (kvorum_witness_missing) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: An even number of voters has no witness, so the loss of half of them stops the cluster.
+          description: '{{ $labels.job }} has --witness-url, but the witness has no vote. `kvorumctl doctor` gives the reason.'
+
       - alert: KvorumWitnessUnusable
         expr: |
           kvorum_witness_unusable > 0

@@ -221,7 +221,10 @@ impl Server<'_> {
             leader_priority: config.role.leader_priority,
             auto_promote: config.raft.membership.auto_promote,
             autopilot: self.autopilot.clone(),
-            witness: witness.clone().map(WitnessSettings::new),
+            witness: witness.clone().map(|store| WitnessSettings {
+                url: config.role.witness_url.clone().unwrap_or_default(),
+                ..WitnessSettings::new(store)
+            }),
             ..Settings::new(identity.member, identity.cluster, identity.initial_members)
         }
     }

@@ -164,6 +164,8 @@ impl Autopilot {
 pub struct WitnessSettings {
     /// The location of the witness's record.
     pub store: Arc<dyn kvorum_witness::Store>,
+    /// The URL of that location. A change since the last run tells the member that the operator has moved the witness.
+    pub url: String,
     /// The interval at which a leader writes the record while all members are up.
     pub check_interval: Duration,
 }
@@ -171,7 +173,7 @@ pub struct WitnessSettings {
 impl WitnessSettings {
     /// The defaults for a location.
     pub fn new(store: Arc<dyn kvorum_witness::Store>) -> WitnessSettings {
-        WitnessSettings { store, check_interval: WITNESS_CHECK_INTERVAL }
+        WitnessSettings { store, url: String::new(), check_interval: WITNESS_CHECK_INTERVAL }
     }
 }
 

@@ -8,6 +8,7 @@ use kvorum_policy::membership::tls_switch::TlsMode;
 use kvorum_proto::peer;
 use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
+use kvorum_witness::{Version, WitnessId};
 
 use super::{Health, standings};
 use crate::environment::Environment;
@@ -87,6 +88,11 @@ impl<E: Environment> Health<E> {
         let mut reply = peer::ProbeReply { cannot_connect, ..self.known_of(id) };
         if let Some(vote) = request.lost_leader {
             reply.has_lost_leader = self.confirm_loss(vote).await;
+        }
+        if let Some(peer::TrialWrite { id, race, tag, generation }) = request.trial_write.clone() {
+            let version = Version { tag, generation };
+            let racing = self.raft.witness.race::<E::Runtime>(WitnessId(id), race, version);
+            reply.has_won_race = Some(Box::pin(racing).await);
         }
         reply.last = self.raft.log_end().map(codec::position_to_wire);
         match request.first_start.filter(|_| from == id) {

@@ -24,11 +24,15 @@ impl<E: Environment> Health<E> {
             });
         }
         let is_acknowledging = self.raft.witness.hold.phase() == Phase::Acknowledging;
+        let log_end = self.raft.log_end().unwrap_or_default();
         let mut knowledge = self.raft.witness.knowledge.lock();
         if let Some(id) = configured {
             knowledge.select(id);
         }
         let fault = knowledge.worst_fault();
+        // Being able to write the record is not enough: this member must also be able to get the vote.
+        let has_demanded_entry = !has_vote || log_end >= knowledge.demanded;
+        let written_ago = knowledge.written_at.map(|at| self.raft.now().saturating_sub(at));
         Some(WitnessState {
             has_location: true,
             has_vote,
@@ -36,7 +40,12 @@ impl<E: Environment> Health<E> {
             counter: knowledge.seen.counter,
             holder: knowledge.seen.holder.filter(|_| has_vote).map(|holder| holder.0),
             is_acknowledging,
-            is_usable: knowledge.written_at.is_some() && fault.is_none(),
+            is_usable: written_ago.is_some()
+                && knowledge.record_fault().is_none()
+                && has_demanded_entry,
+            written_millis_ago: written_ago
+                .map(|ago| ago.as_millis().try_into().unwrap_or(u64::MAX)),
+            finds_nothing: fault == Some(Fault::NoTrace),
             is_reverted: knowledge.is_reverted,
             fault: fault.map(|fault| fault.to_string()),
             is_slow: knowledge.is_slow,

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use kvorum_machine::{
     self as machine, CommandError, MachineReader, PartialReply, Reply, cluster_version,
 };
-use kvorum_policy::witness::WITNESS;
+use kvorum_policy::witness::{WITNESS, is_useful};
 use kvorum_proto::entry::{CommandKind, RaiseLevel};
 use kvorum_proto::peer::{DiscoverReply, JoinReply, Newcomer, WitnessState};
 use kvorum_types::{Incarnation, LeaseId, MemberId};
@@ -372,6 +372,14 @@ impl<E: Environment> Member<E> {
         sets
     }
 
+    /// True if this member has a location for a witness and the number of voters is even, but no witness votes.
+    pub fn lacks_witness(&self) -> bool {
+        let raft = &self.inner.raft;
+        raft.settings.witness.is_some()
+            && is_useful(raft.voters().len())
+            && raft.witness_id().is_none()
+    }
+
     /// This member's view of the witness. None if it has no location for one, and its cluster has none.
     pub fn witness(&self) -> Option<WitnessState> {
         self.inner.health.own_witness_state()
@@ -425,6 +433,12 @@ impl<E: Environment> Member<E> {
     /// leads. To be called on the runtime the member was started on.
     pub async fn transfer_leadership(&self, to: Option<MemberId>) -> Result<(), TransferError> {
         self.inner.elections.transfer(to).await
+    }
+
+    /// Releases the witness, unless this member has acknowledged an entry that the others lack. To be called last before a
+    /// shutdown, on the runtime the member was started on.
+    pub async fn leave_witness(&self) {
+        self.inner.raft.or_stopped(self.inner.changes.witness.prepare_stop()).await;
     }
 
     /// Asks the leader to transfer the leadership to this member; the status shows the result. To be called on the runtime

@@ -203,10 +203,12 @@ impl<E: Environment> Changes<E> {
         let unchanged =
             Precondition::LastMembershipLogId { last_membership_log_id: *stored.log_id() };
         self.raft.openraft.append_membership(membership, Payload::blank(), [unchanged]).await?;
+        // In a location that ignores conditions, a former member could write a deleted record again. So there the record stays.
         if step == Step::Remove(WITNESS.0)
+            && !self.raft.witness.knowledge.lock().is_location_unsafe()
             && let Some(id) = membership::witness(stored.membership())
         {
-            self.witness.discard(id);
+            self.witness.retire(id);
         }
         Ok(())
     }

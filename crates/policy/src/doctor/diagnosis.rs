@@ -24,6 +24,8 @@ pub struct Diagnosis {
     pub members: Vec<Member>,
     /// The state of the backups, as a sentence.
     pub backups: String,
+    /// The state of the witness, as a sentence. None if no member has `--witness-url`, and no witness votes.
+    pub witness: Option<String>,
 }
 
 /// Applies all rules.
@@ -46,6 +48,7 @@ pub fn diagnose(answers: &[Answer]) -> Diagnosis {
         findings,
         writes: facts.writes(),
         backups: backups::describe(&facts),
+        witness: witness::describe(&facts),
         members: facts.members,
     }
 }

@@ -105,7 +105,8 @@ impl fmt::Display for Step {
             Step::FreeSpace(_) => write!(f, "free or add space on the disk of {names}"),
             Step::CheckWitness(_) => write!(
                 f,
-                "check the --witness-url of {names}, its credentials, and the network to it"
+                "check the --witness-url of {names}; `kvorum location check URL` tests the server, the credentials and the \
+                 network from there"
             ),
             Step::AwaitSnapshot(_) => {
                 write!(f, "wait for {names} to catch up: a restart would begin the snapshot again")

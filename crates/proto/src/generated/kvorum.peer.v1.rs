@@ -169,7 +169,7 @@ pub struct WitnessState {
     /// It is the holder, and commits entries without a quorum of members.
     #[prost(bool, tag = "6")]
     pub is_acknowledging: bool,
-    /// It has written the record in this run, and has met no fault since.
+    /// It has written the record in this run, has met no fault of the record since, and has the entry that the record demands of a candidate.
     #[prost(bool, tag = "7")]
     pub is_usable: bool,
     /// The record has gone back, and must be replaced.
@@ -183,6 +183,12 @@ pub struct WitnessState {
     /// Its requests to the location in this run.
     #[prost(uint64, tag = "11")]
     pub request_count: u64,
+    /// The time since it last wrote the record. Absent if it has not, and before version 0.5.0.
+    #[prost(uint64, optional, tag = "12")]
+    pub written_millis_ago: ::core::option::Option<u64>,
+    /// Its location has neither the record nor the marker, as if the share were not mounted.
+    #[prost(bool, tag = "13")]
+    pub finds_nothing: bool,
 }
 /// A member's part in Raft.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1251,7 +1257,7 @@ pub struct LeaseReply {
 }
 /// Asks a peer what it knows about a member. Sent to all peers before a new cluster is created, to all other members by
 /// one that was removed, and periodically by every member to find out which peers are reachable.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ProbeRequest {
     #[prost(uint64, tag = "1")]
     pub member_id: u64,
@@ -1267,6 +1273,23 @@ pub struct ProbeRequest {
     /// The vote of a leader that the requesting member has lost. Asks whether the peer has lost it too.
     #[prost(message, optional, tag = "5")]
     pub lost_leader: ::core::option::Option<Vote>,
+    /// Sent by a leader that tests the witness's location. Ignored before version 0.5.0.
+    #[prost(message, optional, tag = "6")]
+    pub trial_write: ::core::option::Option<TrialWrite>,
+}
+/// Asks a voter to race the leader: to replace the object of a trial, on the condition of this version.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TrialWrite {
+    /// The random id in the object's name.
+    #[prost(fixed64, tag = "1")]
+    pub id: u64,
+    /// The number of the race, which is part of the written text.
+    #[prost(uint32, tag = "2")]
+    pub race: u32,
+    #[prost(string, optional, tag = "3")]
+    pub tag: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "4")]
+    pub generation: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// The claim of a member that it has never voted or acknowledged an entry.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1378,6 +1401,9 @@ pub struct ProbeReply {
     /// The replying member would rejoin by itself after its removal. Never set before version 0.5.0.
     #[prost(bool, tag = "32")]
     pub can_rejoin: bool,
+    /// True if the write of `trial_write` has succeeded. Absent if the replying member has not tried it.
+    #[prost(bool, optional, tag = "33")]
+    pub has_won_race: ::core::option::Option<bool>,
 }
 /// How well a member is suited to lead.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

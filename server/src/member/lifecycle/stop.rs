@@ -100,6 +100,7 @@ impl Running {
         }
         // Clients are gone by now. A removed member gets no more entries, and could not answer their writes.
         self.member.leave_if_surplus().await;
+        self.member.leave_witness().await;
     }
 
     async fn transfer_and_drain(&mut self) {

@@ -9,6 +9,11 @@ pub(super) fn sample(page: &mut Sampled, member: &CoreMember) {
     page.gauge("kvorum_witness_has_vote", "1 if a witness votes beside the members")
         .set(u64::from(state.has_vote));
     page.gauge(
+        "kvorum_witness_missing",
+        "1 if this member has `--witness-url` and the number of voters is even, but no witness votes",
+    )
+    .set(u64::from(member.lacks_witness()));
+    page.gauge(
         "kvorum_witness_held",
         "1 while this leader holds the witness, so that new writes are on only half of the voters' disks",
     )

@@ -80,13 +80,17 @@ impl World {
     pub(super) fn witness_settings(&self, id: MachineId) -> Option<WitnessSettings> {
         self.profile().switches.witness?;
         let check_interval = CHECK_ELECTIONS * self.profile().election_timeout;
-        Some(WitnessSettings { store: self.location().store_of(id), check_interval })
+        Some(WitnessSettings {
+            check_interval,
+            ..WitnessSettings::new(self.location().store_of(id))
+        })
     }
 
     /// Checks the invariants after a step of a member.
     pub(super) fn check_witness(&self, id: MachineId) {
         let Some(kind) = self.profile().switches.witness else { return };
-        self.location().take_writes().into_iter().for_each(|write| self.check_write(write));
+        let writes = self.location().take_writes().into_iter();
+        writes.filter(|_| kind.is_sound()).for_each(|write| self.check_write(write));
         let Some(member) = self.member(id) else { return };
         let Some(state) = member.witness() else { return };
         if state.has_vote && !kind.is_sound() {

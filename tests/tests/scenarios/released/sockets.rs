@@ -118,7 +118,8 @@ pub async fn witness_holder(location: &Path) -> Option<u64> {
         let entries = fs::read_dir(location).expect("the location is a folder").flatten();
         let names: Vec<String> = entries.map(|it| it.file_name().display().to_string()).collect();
         // The record is the part of the name after the dot. `docs/formats/witness.md` lists its fields.
-        let records = names.iter().filter_map(|name| Some(name.split_once('.')?.1));
+        let records =
+            names.iter().filter_map(|name| Some(name.strip_prefix("witness-")?.split_once('.')?.1));
         let fields: Vec<&str> = records.flat_map(|record| record.split('-')).collect();
         match fields[..] {
             ["1", _, _, member, _, is_held, _, _, _] => {

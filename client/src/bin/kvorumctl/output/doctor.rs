@@ -22,7 +22,10 @@ impl Printer {
         diagnosis: Option<&Diagnosis>,
     ) -> Result {
         match self.format {
-            Format::Simple => write!(out, "{}", lines(answer))?,
+            Format::Simple => {
+                let witness = diagnosis.and_then(|it| it.witness.as_deref());
+                write!(out, "{}", lines(answer, witness))?;
+            }
             Format::Json => json::line(out, to_json(answer, diagnosis))?,
             Format::Protobuf => out.write_all(&answer.encode_to_vec())?,
             Format::Fields | Format::Table => return Err(self.unsupported()),
@@ -40,7 +43,11 @@ pub fn to_json(answer: &DiagnoseResponse, diagnosis: Option<&Diagnosis>) -> Obje
         .always("findings", array(findings))
         .number("member_count", answer.member_count)
         .text("backups", &answer.backups);
-    let Some(Diagnosis { writes, members, .. }) = diagnosis else { return object };
+    let Some(Diagnosis { writes, members, witness, .. }) = diagnosis else { return object };
+    let object = match witness {
+        Some(witness) => object.text("witness", witness),
+        None => object,
+    };
     let writes = match writes {
         Writes::Succeed => "succeed",
         Writes::Fail => "fail",
@@ -49,7 +56,7 @@ pub fn to_json(answer: &DiagnoseResponse, diagnosis: Option<&Diagnosis>) -> Obje
     object.text("writes", writes).list("members", members.iter().map(|it| member(it, members)))
 }
 
-fn lines(answer: &DiagnoseResponse) -> String {
+fn lines(answer: &DiagnoseResponse, witness: Option<&str>) -> String {
     let text = |text: &str| printable(text.as_bytes()).replace('\n', "\\n");
     let findings = answer.findings.iter().map(|finding| {
         let Finding { kind, member, evidence, remedy, .. } = finding;
@@ -59,12 +66,13 @@ fn lines(answer: &DiagnoseResponse) -> String {
     });
 
     format!(
-        "{}{}: {}, {}; backups: {}\n",
+        "{}{}: {}, {}; backups: {}{}\n",
         findings.collect::<String>(),
         status(answer.findings.first()),
         counted(answer.findings.len() as u64, "finding"),
         counted(answer.member_count.into(), "member"),
         text(&answer.backups),
+        witness.map_or(String::new(), |witness| format!("; witness: {}", text(witness))),
     )
 }
 
@@ -139,6 +147,6 @@ mod tests {
         };
         let expected = "CRITICAL member-down on a\\nOK\\x1b: is down\n  mend: start it\n\
                         CRITICAL: 1 finding, 3 members; backups: none\n";
-        assert_eq!(lines(&answer), expected);
+        assert_eq!(lines(&answer, None), expected);
     }
 }

@@ -59,6 +59,16 @@ impl LeadershipLog {
                 "this member without a vote reaches no quorum: check the network to the voters, and their logs"
             );
         }
+        // With a witness, the unresponsive half may be accepting writes, and a force would cause a split brain.
+        if raft.witness_id().is_some() {
+            return tracing::warn!(
+                silent = unresponsive.join(", "),
+                voters = voters.len(),
+                "lost quorum: writes and linearizable reads fail here, but the others may continue with the witness. \
+                 Start the unresponsive members or repair the network to them, and force no member; if they are lost for \
+                 good, see docs/operate/witness.md"
+            );
+        }
         tracing::warn!(
             silent = unresponsive.join(", "),
             voters = voters.len(),

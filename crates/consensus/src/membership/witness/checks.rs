@@ -1,5 +1,6 @@
 //! Checks that this member could use the witness, before it has to, and says why not.
 
+use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,6 +23,7 @@ impl<E: Environment> WitnessTasks<E> {
         let interval = FOLLOWER_INTERVALS * check_interval;
         let mut retry = Retry::new(self.raft.election_timeout(), interval / 2);
         let mut checked = None;
+        let mut leader_fault = None;
         loop {
             self.raft.pause(self.raft.heartbeat_interval()).await;
             self.update_facts();
@@ -32,12 +34,30 @@ impl<E: Environment> WitnessTasks<E> {
             let witness = &self.raft.witness;
             witness.knowledge.lock().select(id);
             let written_at = witness.knowledge.lock().written_at;
-            let is_due = self.time_since(written_at).is_none_or(|ago| ago >= interval);
-            if (is_due || witness.is_suspect()) && retry.is_due(self.raft.now()) {
+            // The leader waits for this member's view before it replaces a missing record.
+            let earlier = mem::replace(&mut leader_fault, self.leader_fault());
+            let is_asked = leader_fault.is_some() && leader_fault != earlier;
+            if is_asked {
+                retry.reset();
+            }
+            // The cluster may be waiting for the check that ends a pause of the votes, so that check has no backoff.
+            let ends_pause = witness.pauses_votes();
+            if ends_pause {
+                retry.hasten(self.raft.now() + self.raft.election_timeout() / 2);
+            }
+            let is_old = self.time_since(written_at).is_none_or(|ago| ago >= interval);
+            let is_due = is_old || is_asked || witness.is_suspect();
+            // Under a rate limit, a check would take the place of a candidate's vote.
+            if (ends_pause || (is_due && !witness.is_candidate())) && retry.is_due(self.raft.now())
+            {
                 let has_passed = self.touch(id).await.is_ok() && !witness.is_suspect();
                 retry.record(has_passed, self.raft.now());
             }
         }
+    }
+
+    fn leader_fault(&self) -> Option<String> {
+        self.health.witness_state_of(self.raft.leader()?)?.fault
     }
 
     /// The record that this follower has to check: that of the configuration, or the one that its leader prepares.
@@ -62,7 +82,7 @@ impl<E: Environment> WitnessTasks<E> {
             knowledge.select(id);
         }
         // This ban lasts, so that no other leader can add the witness either.
-        if knowledge.ban != Some(Fault::IgnoresConditions) {
+        if !knowledge.is_location_unsafe() {
             knowledge.ban = ban;
         }
     }
@@ -127,7 +147,7 @@ impl<E: Environment> WitnessTasks<E> {
 
     fn log_fault(&self, fault: Option<&Fault>) {
         let Some(error) = fault else { return tracing::info!("the witness's fault has ended") };
-        let cause = format!("witness: {:?}", std::mem::discriminant(error));
+        let cause = format!("witness: {:?}", mem::discriminant(error));
         if let Some(suppressed) = self.raft.may_warn(&cause) {
             tracing::warn!(
                 %error,

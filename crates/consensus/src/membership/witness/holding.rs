@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use kvorum_policy::witness::{self as policy, Action, Facts, Follower, decide};
 use kvorum_types::{MemberId, Position};
-use kvorum_witness::{Refusal, Request};
+use kvorum_witness::{RETRY_TIME_MAX, Refusal, Request};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::VoteRequest;
 
@@ -19,7 +19,7 @@ use crate::environment::Environment;
 use crate::peers::messages::{Vote, log_id};
 use crate::raft::witness::{Fault, Phase, Tenure, WitnessError};
 
-/// The number of failed releases after which a record counts as lost. A leader that was replaced has learnt that by then.
+/// The number of releases in a row that must find the record unusable before it counts as lost. A leader that was replaced has learnt that by then.
 const LOSS_FAILURES_MIN: u32 = 2;
 
 /// The task's memory of one tenure.
@@ -31,6 +31,8 @@ struct History {
     /// Clients wait for a hold, so it is retried sooner than the other requests.
     holds: Retry,
     others: Retry,
+    /// The number of releases in a row that have found the record unusable.
+    loss_count: u32,
 }
 
 impl<E: Environment> WitnessTasks<E> {
@@ -39,12 +41,39 @@ impl<E: Environment> WitnessTasks<E> {
         let mut metrics = self.raft.openraft.server_metrics();
         loop {
             if let Some(tenure) = self.tenure() {
-                self.lead(tenure, check_interval).await;
+                // A request that is still being retried must not make the hold outlast its tenure.
+                let ended = async {
+                    while self.tenure() == Some(tenure) && metrics.changed().await.is_ok() {}
+                };
+                E::select2(Box::pin(self.lead(tenure, check_interval)), Box::pin(ended)).await;
                 self.raft.witness.hold.set(tenure, Phase::Idle);
                 *self.lost.lock() = None;
             } else if metrics.changed().await.is_err() {
                 return;
             }
+        }
+    }
+
+    /// Leaves the witness so that the other members can start without this one, if they have all of its entries. To be called at
+    /// the end of a shutdown: this member begins no hold afterwards.
+    pub(crate) async fn prepare_stop(&self) {
+        if self.raft.witness_id().is_none() {
+            return;
+        }
+        let witness = &self.raft.witness;
+        witness.hold.set_stopping();
+        // A leader that has just taken over from this member would otherwise have to commit its first entry alone.
+        if self.raft.leader().is_some_and(|leader| !self.raft.is_me(leader)) {
+            let barrier = Box::pin(self.writer.reads.barrier());
+            drop(E::timeout(self.raft.election_timeout(), barrier).await);
+        }
+        let deadline = self.raft.now() + RETRY_TIME_MAX;
+        while self.raft.now() < deadline
+            && let Some(tenure) = self.tenure()
+            && self.replicated(tenure.term) >= Some(witness.hold.acknowledged())
+            && (witness.hold.phase() != Phase::Idle || witness.holder() == Some(self.raft.id))
+        {
+            E::sleep(self.raft.heartbeat_interval() / 4).await;
         }
     }
 
@@ -62,6 +91,7 @@ impl<E: Environment> WitnessTasks<E> {
             written_at: None,
             holds: Retry::new(heartbeat, timeout),
             others: Retry::new(timeout, check_interval),
+            loss_count: 0,
         };
         while self.tenure() == Some(tenure) {
             self.update_facts();
@@ -95,6 +125,7 @@ impl<E: Environment> WitnessTasks<E> {
             is_acknowledging,
             is_named: witness.holder() == Some(self.raft.id),
             wants_release: witness.hold.wants_release(self.raft.now()),
+            is_stopping: witness.hold.is_stopping(),
             transfer: witness.hold.transfer(history.tenure.term, self.raft.now()),
             own_stall: self.pace(self.raft.id, history).stall,
             acknowledged: witness.hold.acknowledged(),
@@ -167,7 +198,14 @@ impl<E: Environment> WitnessTasks<E> {
                 self.raft.witness.hold.set(history.tenure, Phase::Releasing);
                 history.written_at = None;
                 history.others.reset();
-                tracing::info!("a quorum of members keeps up again: releasing the witness");
+                match facts.is_stopping {
+                    true => tracing::info!(
+                        "stopping, and the others lack no entry: releasing the witness"
+                    ),
+                    false => {
+                        tracing::info!("a quorum of members keeps up again: releasing the witness")
+                    }
+                }
             }
             Action::Release(last) if history.others.is_due(now) => {
                 self.release(last, history).await
@@ -215,15 +253,31 @@ impl<E: Environment> WitnessTasks<E> {
 
     async fn release(&self, last: Position, history: &mut History) {
         let result = self.write(Request::Release { last }, history).await;
+        let result = result.and_then(|()| self.check_demanded_entry());
         self.raft.witness.hold.set(history.tenure, Phase::Idle);
         history.others.record(result.is_ok() && !self.raft.witness.is_suspect(), self.raft.now());
         history.holds.reset();
         let is_unusable = matches!(
             result,
-            Err(WitnessError::Refused(_) | WitnessError::Fault(Fault::Missing | Fault::Reverted))
+            Err(WitnessError::Refused(_)
+                | WitnessError::Fault(Fault::Missing | Fault::Reverted | Fault::Ahead(_)))
         );
-        let is_lost = is_unusable && history.others.failure_count >= LOSS_FAILURES_MIN;
+        history.loss_count = if is_unusable { history.loss_count.saturating_add(1) } else { 0 };
+        let is_lost = history.loss_count >= LOSS_FAILURES_MIN;
         *self.lost.lock() = is_lost.then_some(history.tenure.witness);
+    }
+
+    /// A leader has every committed entry. If the record demands a later one, the record is from a history that the cluster has lost,
+    /// and would give no member its vote.
+    fn check_demanded_entry(&self) -> Result<(), WitnessError> {
+        let log_end = self.raft.log_end().unwrap_or_default();
+        let mut knowledge = self.raft.witness.knowledge.lock();
+        if knowledge.demanded <= log_end {
+            return Ok(());
+        }
+        let fault = Fault::Ahead(knowledge.demanded);
+        knowledge.fault = Some(fault.clone());
+        Err(fault.into())
     }
 
     async fn write(&self, request: Request, history: &mut History) -> Result<(), WitnessError> {

@@ -3,30 +3,32 @@
 //! | module | runs on | does |
 //! |---|---|---|
 //! | `holding` | the leader | holds and releases the witness, and finds out that its record is lost |
-//! | `enrolment`, `trial` | the leader | creates a record, and proves that conditions work and that all voters share it |
+//! | `enrolment` | the leader | creates a record, and proves that all voters share it |
+//! | `approval` | the leader | proves that the location honours conditions, and writes the marker |
 //! | `checks` | every member | writes the record now and then, and tells the operator of faults |
 //!
 //! The witness enters and leaves the Raft configuration by the steps of `configure`. A lost record is never written again: a
-//! quorum of members removes that witness, and adds another.
+//! quorum of members removes that witness, and adds another. A record counts as lost only on evidence, and an empty folder is none.
 
+mod approval;
 mod checks;
 mod enrolment;
 mod holding;
 mod pace;
 mod retry;
-mod trial;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_policy::membership::configuration::WitnessChange;
 use kvorum_types::MemberId;
-use kvorum_witness::{Call, WitnessId};
+use kvorum_witness::{Call, Client, WitnessId, marker};
 use parking_lot::Mutex;
 
 use crate::environment::Environment;
 use crate::health::Health;
 use crate::raft::RaftMember;
+use crate::raft::witness::Fault;
 use crate::writes::Writer;
 
 /// Gathers the facts for [`kvorum_policy::witness`], and carries its decisions out.
@@ -47,6 +49,7 @@ impl<E: Environment> WitnessTasks<E> {
         self.update_facts();
         self.raft.spawn(self.clone().run_holds(settings.check_interval));
         self.raft.spawn(self.clone().run_enrolment(settings.check_interval));
+        self.raft.spawn(self.clone().run_late_approvals(settings.check_interval));
         self.raft.spawn(self.clone().run_checks(settings.check_interval));
         self.raft.spawn(self.clone().run_reports());
         self.raft.spawn(self.clone().save_commits());
@@ -78,13 +81,39 @@ impl<E: Environment> WitnessTasks<E> {
             (self.raft.is_me(*id) || reachable.contains(id)) && !self.has_location(*id)
         };
         let is_unwanted = self.raft.voters().iter().all(has_dropped_flag);
-        (is_unwanted || *self.lost.lock() == current).then_some(WitnessChange::Remove)
+        let is_unsafe = self.raft.witness.knowledge.lock().is_location_unsafe();
+        let is_lost = *self.lost.lock() == current && !self.may_exist_elsewhere();
+        (is_unwanted || is_unsafe || is_lost).then_some(WitnessChange::Remove)
     }
 
-    /// Deletes a record that no quorum needs. One that stays behind does no harm.
-    pub(super) fn discard(&self, id: WitnessId) {
+    /// True if this leader misses the record, but a voter that answers has not confirmed that. This leader's view may be the
+    /// wrong one: a network file system caches listings.
+    fn may_exist_elsewhere(&self) -> bool {
+        let is_missing = self.raft.witness.knowledge.lock().fault == Some(Fault::Missing);
+        let disagrees = |id: &MemberId| {
+            let state = self.health.witness_state_of(*id).filter(|_| self.raft.has_vote(*id));
+            state.is_some_and(|state| state.fault.is_none() || state.finds_nothing)
+        };
+        is_missing && self.health.reachable().iter().any(disagrees)
+    }
+
+    /// Deletes the record of a witness that has left the configuration. Its marker stays, and says that the witness is retired.
+    pub(super) fn retire(&self, id: WitnessId) {
+        self.delete(self.raft.witness.record_name(id));
+    }
+
+    /// Deletes a record that has never been in a configuration, and its marker.
+    fn discard(&self, id: WitnessId) {
+        self.retire(id);
+        self.delete(marker::name_for(&self.raft.witness.record_name(id)));
+    }
+
+    /// Deletes an object in the background. An object that stays behind does no harm.
+    fn delete(&self, name: String) {
         let witness = self.raft.witness.clone();
-        self.raft.spawn(async move { drop(witness.call::<E::Runtime>(id, Call::Delete).await) });
+        self.raft.spawn(async move {
+            drop(witness.location::<E::Runtime>().call(&name, Call::Delete).await);
+        });
     }
 
     fn has_location(&self, id: MemberId) -> bool {

@@ -23,6 +23,11 @@ impl Retry {
         *self = Retry::new(self.pause_min, self.pause_max);
     }
 
+    /// Makes the next attempt due at `time`, unless it is due earlier.
+    pub(super) fn hasten(&mut self, time: Duration) {
+        self.due_at = self.due_at.min(time);
+    }
+
     pub(super) fn record(&mut self, is_success: bool, now: Duration) {
         if is_success {
             return self.reset();

@@ -37,6 +37,8 @@ struct State {
     phase: Phase,
     acknowledged: Position,
     release_deadline: Duration,
+    /// True once this member shuts down.
+    is_stopping: bool,
     /// The term, the target and the time of the last transfer of the leadership.
     transfer: Option<(u64, MemberId, Duration)>,
 }
@@ -68,6 +70,14 @@ impl Hold {
     pub(crate) fn wants_release(&self, now: Duration) -> bool {
         let state = self.0.borrow();
         state.phase == Phase::Releasing || now < state.release_deadline
+    }
+
+    pub(crate) fn set_stopping(&self) {
+        self.0.send_modify(|state| state.is_stopping = true);
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.0.borrow().is_stopping
     }
 
     pub(crate) fn record_transfer(&self, term: u64, to: MemberId, now: Duration) {

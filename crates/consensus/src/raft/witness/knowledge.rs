@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use kvorum_proto::peer::WitnessState;
-use kvorum_types::MemberId;
+use kvorum_types::{MemberId, Position};
+use kvorum_witness::trial::{self, Cause, Property};
 use kvorum_witness::{Record, Refusal, StoreError, Version, WitnessId};
 
 /// The reason why this member cannot use the witness.
@@ -25,10 +26,17 @@ pub(crate) enum Fault {
     OtherCluster(MemberId),
     #[error(transparent)]
     Store(#[from] StoreError),
-    #[error(
-        "the record is missing or damaged: it was deleted, or the members do not share the location"
-    )]
+    #[error("the record was deleted, or is damaged")]
     Missing,
+    #[error(
+        "the location has neither the record nor its marker: a share is not mounted, a bucket is missing, or the members do \
+         not share the location"
+    )]
+    NoTrace,
+    #[error(
+        "the record demands entry {0}, which the leader does not have: the members' disks were reverted to older snapshots"
+    )]
+    Ahead(Position),
     #[error(
         "the record is older than one that was seen: the location was restored, or is a replica; if it has the newest \
          one again, restart this member"
@@ -41,10 +49,23 @@ pub(crate) enum Fault {
     DamagedFile,
     #[error("a copy of this cluster, or a member that is cut off, has written a later vote")]
     Outvoted,
-    #[error("the location ignores the conditions of writes: use another, and restart")]
-    IgnoresConditions,
+    #[error(
+        "the location ignores the conditions of writes, and has failed the test that {0}: use another location, and restart"
+    )]
+    IgnoresConditions(Property),
+    #[error(transparent)]
+    Trial(trial::Failure),
     #[error("cannot raise the cluster version: {0}")]
     Version(String),
+}
+
+impl From<trial::Failure> for Fault {
+    fn from(failure: trial::Failure) -> Fault {
+        match failure.cause {
+            Cause::IgnoresCondition => Fault::IgnoresConditions(failure.property),
+            _ => Fault::Trial(failure),
+        }
+    }
 }
 
 /// The newest state of a record that is known to have existed.
@@ -73,18 +94,30 @@ pub(crate) struct Knowledge {
     pub(super) cached: Option<Cached>,
     /// True once the record has gone back. Later writes would hide that, so it is never trusted again.
     pub(crate) is_reverted: bool,
+    /// The entry that a candidate must have, as the record said when this member last read or wrote it.
+    pub(crate) demanded: Position,
+    /// The hash of the URL at which this member has last written a record, in this run or an earlier one.
+    pub(crate) url_hash: Option<u32>,
     /// The time of this member's last write.
     pub(crate) written_at: Option<Duration>,
     /// The last failure since then.
     pub(crate) fault: Option<Fault>,
+    /// The failure of this leader's last enrolment. It stays through the next attempt, so that the operator gets to see it.
+    pub(crate) failed_enrolment: Option<Fault>,
     /// The witness's reason for refusing this member its vote when it last asked.
     pub(crate) refusal: Option<Refusal>,
     /// The reason why this member must not ask for the witness now.
     pub(crate) ban: Option<Fault>,
     /// True if the last answer took over half an election timeout, after which a candidate may begin its next election.
     pub(crate) is_slow: bool,
-    /// The requests for a vote since the last write that was answered in time, and the time before which no other follows.
+    /// The votes that were written since the last write that was answered in time, and the term of the last one.
     pub(super) unanswered_votes: u32,
+    pub(super) counted_term: u64,
+    /// The time at which this member has last asked for the vote.
+    pub(super) vote_asked_at: Option<Duration>,
+    /// The failure of the last attempt to replace an object, if it has failed.
+    pub(super) failed_write: Option<StoreError>,
+    /// The time before which this member asks for no further vote.
     pub(super) next_vote_at: Duration,
     pub(crate) request_count: u64,
 }
@@ -108,6 +141,8 @@ impl Knowledge {
                 seen: Seen { id, ..Seen::default() },
                 is_unknown: self.is_unknown,
                 ban: self.ban.take(),
+                url_hash: self.url_hash,
+                failed_enrolment: self.failed_enrolment.take(),
                 request_count: self.request_count,
                 ..Knowledge::default()
             };
@@ -124,6 +159,9 @@ impl Knowledge {
     pub(super) fn cache(&mut self, id: WitnessId, cached: Cached) {
         let seen = Seen { id, counter: cached.record.counter, holder: cached.record.holder() };
         self.see(seen);
+        if id == self.seen.id {
+            self.demanded = self.demanded.max(cached.record.last);
+        }
         if self.seen == seen {
             self.cached = Some(cached);
         }
@@ -136,8 +174,18 @@ impl Knowledge {
         }
     }
 
+    /// True once the location has accepted a write that it had to refuse. That verdict lasts until the member restarts.
+    pub(crate) fn is_location_unsafe(&self) -> bool {
+        matches!(self.ban, Some(Fault::IgnoresConditions(_)))
+    }
+
     /// The gravest reason why this member could not count on the witness now.
     pub(crate) fn worst_fault(&self) -> Option<Fault> {
+        self.record_fault().or_else(|| self.failed_enrolment.clone())
+    }
+
+    /// The gravest reason why this member could not use the current record.
+    pub(crate) fn record_fault(&self) -> Option<Fault> {
         let reverted = self.is_reverted.then_some(Fault::Reverted);
         self.ban.clone().or(reverted).or_else(|| self.fault.clone())
     }

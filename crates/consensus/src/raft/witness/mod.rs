@@ -3,6 +3,7 @@
 //! In the Raft configuration the witness is the voter [`WITNESS`](kvorum_policy::witness::WITNESS), whose name is the id of its
 //! record. Lists of members leave it out.
 
+mod client;
 mod hold;
 mod knowledge;
 mod requests;
@@ -12,6 +13,7 @@ use std::time::Duration;
 
 use kvorum_types::{ClusterId, MemberId};
 use parking_lot::Mutex;
+use tokio::sync::watch;
 
 use self::hold::Hold;
 use self::knowledge::Knowledge;
@@ -30,6 +32,8 @@ pub(crate) struct Witness {
     settings: Option<WitnessSettings>,
     election_timeout: Duration,
     clock: Arc<Clock>,
+    /// The last term in which this member has asked for the vote.
+    candidacy: watch::Sender<u64>,
     pub(crate) knowledge: Mutex<Knowledge>,
     pub(crate) hold: Hold,
 }
@@ -43,6 +47,7 @@ impl Witness {
             settings: settings.witness.clone(),
             election_timeout: settings.election_timeout,
             clock,
+            candidacy: watch::Sender::new(0),
             knowledge: Mutex::default(),
             hold: Hold::default(),
         }
@@ -53,10 +58,34 @@ impl Witness {
         self.knowledge.lock().seen.holder
     }
 
+    /// True if the operator has moved the witness: this member finds no trace of it, and has last written it at another URL.
+    pub(crate) fn is_moved(&self) -> bool {
+        let knowledge = self.knowledge.lock();
+        knowledge.fault == Some(Fault::NoTrace)
+            && knowledge.url_hash.is_some_and(|earlier| Some(earlier) != self.url_hash())
+    }
+
+    /// A hash of this member's `--witness-url`.
+    fn url_hash(&self) -> Option<u32> {
+        let url = self.settings.as_ref()?.url.trim_end_matches('/');
+        Some(crc32c::crc32c(url.as_bytes()))
+    }
+
     /// True if the last request has failed or was slow, so that the next check is due early.
     pub(crate) fn is_suspect(&self) -> bool {
         let knowledge = self.knowledge.lock();
         knowledge.fault.is_some() || knowledge.is_slow || knowledge.is_reverted
+    }
+
+    /// True if this member has asked for the vote so lately that its election may still be open.
+    pub(crate) fn is_candidate(&self) -> bool {
+        let asked_at = self.knowledge.lock().vote_asked_at;
+        asked_at.is_some_and(|at| self.clock.now() < at + 3 * self.election_timeout)
+    }
+
+    /// True while this member asks for no vote, because its last ones were written and not answered in time.
+    pub(crate) fn pauses_votes(&self) -> bool {
+        self.clock.now() < self.knowledge.lock().next_vote_at
     }
 
     /// The member that answers for the witness, and so counts twice in a quorum.

@@ -1,22 +1,23 @@
 //! Reads the witness's record, and changes it by conditional writes. Any of these futures may be dropped at any time.
 
+use std::pin::pin;
 use std::time::Duration;
 
+use futures_util::future::{Either, select};
 use kvorum_types::Position;
-use kvorum_witness::{Answer, Call, Record, Refusal, Request, StoreError, Vote, WitnessId};
+use kvorum_witness::marker::{self, Found};
+use kvorum_witness::{Call, Client, Record, Refusal, Request, StoreError, Vote, WitnessId};
 
 use super::Witness;
-use super::knowledge::{Cached, Fault};
+use super::knowledge::{Cached, Fault, Knowledge};
 use crate::environment::Runtime;
-
-/// The time limit of one call, in election timeouts.
-const CALL_ELECTIONS_MAX: u32 = 2;
 
 /// The most writes for one request, if other members write at the same time.
 const WRITES_MAX: usize = 4;
 
-/// The number of unanswered votes after which a candidate pauses, and how often that pause doubles at most. A vote whose answer is
-/// lost still raises the term, so without a pause no other candidate might ever win.
+/// The number of unanswered votes after which a candidate pauses, and how often that pause doubles at most. A vote that is written
+/// but not answered in time still raises the term, so without a pause no other candidate might ever win. A vote that the location
+/// refuses does not count. The candidate checks the location during the pause, and a check that is answered in time ends it.
 const PROMPT_VOTES: u32 = 3;
 const DOUBLINGS_MAX: u32 = 6;
 
@@ -25,7 +26,7 @@ const DOUBLINGS_MAX: u32 = 6;
 pub(crate) enum WitnessError {
     Refused(Refusal),
     Fault(Fault),
-    /// This candidate pauses after unanswered votes.
+    /// This candidate pauses after unanswered votes, or has begun its next election.
     Backoff,
 }
 
@@ -39,20 +40,6 @@ impl Witness {
     /// This member as a candidate or leader in `term`.
     pub(crate) fn vote(&self, term: u64) -> Vote {
         Vote { term, member: self.me, run_id: self.run_id }
-    }
-
-    /// Makes one call on the record's object, within a time limit.
-    pub(crate) async fn call<R: Runtime>(&self, id: WitnessId, call: Call) -> Answer {
-        let no_location = || StoreError::Failed(Fault::NoLocation.to_string());
-        let store = &self.settings.as_ref().ok_or_else(no_location)?.store;
-        self.knowledge.lock().request_count += 1;
-        let sent_at = self.clock.now();
-        let time_limit = CALL_ELECTIONS_MAX * self.election_timeout;
-        let timed_out = |_| StoreError::Failed(format!("no answer within {time_limit:?}"));
-        let answer = R::timeout(time_limit, store.call(&id.name(self.cluster), call)).await;
-        let stored = answer.map_err(timed_out)??;
-        self.knowledge.lock().is_slow = self.clock.now() >= sent_at + self.election_timeout / 2;
-        Ok(stored)
     }
 
     /// Succeeds if the witness would vote for this member. Writes nothing, and reads at most once in an election timeout.
@@ -86,7 +73,27 @@ impl Witness {
         request: Request,
     ) -> Result<(), WitnessError> {
         self.permit(id, request)?;
-        self.note(id, request, self.write::<R>(id, term, request).await)
+        let writing = pin!(self.write::<R>(id, term, request));
+        let result = match request {
+            Request::Vote { .. } => match select(writing, pin!(self.next_candidacy(term))).await {
+                Either::Left((result, _)) => result,
+                Either::Right(((), _)) => {
+                    let failure = self.knowledge.lock().failed_write.clone();
+                    Err(failure.map_or(WitnessError::Backoff, |error| Fault::from(error).into()))
+                }
+            },
+            _ => writing.await,
+        };
+        self.note(id, request, result)
+    }
+
+    /// Records that this member asks for the vote in `term`, and returns when it asks in a later one. The earlier request must not be
+    /// retried then: under a rate limit, it would use up the one write that the current request needs.
+    async fn next_candidacy(&self, term: u64) {
+        self.knowledge.lock().vote_asked_at = Some(self.clock.now());
+        self.candidacy.send_replace(term);
+        // The sender outlives this wait.
+        drop(self.candidacy.subscribe().wait_for(|newest| *newest > term).await);
     }
 
     async fn write<R: Runtime>(
@@ -101,8 +108,9 @@ impl Witness {
         for _ in 0..WRITES_MAX {
             let current = self.current::<R>(id, Duration::MAX).await?;
             let record = self.next(id, &current.record, term, request)?;
-            self.note_attempt(request);
-            match self.call::<R>(id, Call::Replace(current.version, record.encode())).await {
+            self.knowledge.lock().cached = None;
+            let call = Call::Replace(current.version, record.encode());
+            match self.location::<R>().call(&self.record_name(id), call).await {
                 Ok(Some(stored)) => {
                     let at = self.clock.now();
                     self.note_write(id, Cached { record, version: stored.version, at });
@@ -156,35 +164,44 @@ impl Witness {
         if let Some(cached) = cached.filter(|it| at.saturating_sub(it.at) < age_max) {
             return Ok(cached);
         }
-        let stored = self.call::<R>(id, Call::Read).await?.ok_or(Fault::Missing)?;
+        let stored = match marker::find(&self.location::<R>(), &self.record_name(id)).await? {
+            Found::Record(stored) => stored,
+            Found::Retired => return Err(Fault::Missing),
+            Found::Nothing => return Err(Fault::NoTrace),
+        };
         let record = Record::decode(&stored.text).ok_or(Fault::Missing)?;
         let read = Cached { record, version: stored.version, at };
         let mut knowledge = self.knowledge.lock();
         knowledge.is_reverted |= knowledge.seen.id == id && record.counter < seen.counter;
         knowledge.cache(id, read.clone());
+        self.count_vote(&mut knowledge, &record);
         Ok(read)
     }
 
-    fn note_attempt(&self, request: Request) {
-        let mut knowledge = self.knowledge.lock();
-        knowledge.cached = None;
-        if matches!(request, Request::Vote { .. }) {
-            knowledge.unanswered_votes += 1;
-            if let Some(doublings) = knowledge.unanswered_votes.checked_sub(PROMPT_VOTES) {
-                let pause = self.election_timeout * (1 << doublings.min(DOUBLINGS_MAX));
-                knowledge.next_vote_at = self.clock.now() + pause;
-            }
+    /// Counts a vote of this run that the record has, once for each term.
+    fn count_vote(&self, knowledge: &mut Knowledge, record: &Record) {
+        let term = record.vote.term;
+        if record.vote != self.vote(term) || term <= knowledge.counted_term {
+            return;
+        }
+        knowledge.counted_term = term;
+        knowledge.unanswered_votes += 1;
+        if let Some(doublings) = knowledge.unanswered_votes.checked_sub(PROMPT_VOTES) {
+            let pause = self.election_timeout * (1 << doublings.min(DOUBLINGS_MAX));
+            knowledge.next_vote_at = self.clock.now() + pause;
         }
     }
 
     fn note_write(&self, id: WitnessId, written: Cached) {
         let mut knowledge = self.knowledge.lock();
+        self.count_vote(&mut knowledge, &written.record);
         if !knowledge.is_slow {
             knowledge.unanswered_votes = 0;
             knowledge.next_vote_at = Duration::ZERO;
         }
         if knowledge.seen.id == id {
             knowledge.written_at = Some(written.at);
+            knowledge.url_hash = self.url_hash();
             knowledge.fault = None;
             knowledge.cache(id, written);
         }

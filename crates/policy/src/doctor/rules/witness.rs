@@ -1,6 +1,7 @@
 //! Findings about the witness: writes that lack a copy, a holder that is needed, and members that could not use it.
 
 use kvorum_proto::admin::Severity::{Critical, Warning};
+use kvorum_types::ClusterId;
 
 use super::replication::{names, recovery};
 use crate::doctor::facts::Facts;
@@ -33,11 +34,32 @@ pub(crate) fn check(facts: &Facts, findings: &mut Findings) {
             (true, Some(_)) => {
                 "the witness is not released yet, so the cluster still needs its holder"
             }
-            (true, None) => "not all voters have checked the witness yet",
+            (true, None) => {
+                "not all voters have checked yet that they would get the witness's vote"
+            }
         };
         let remedy = "that takes seconds once all voters run; stop no member until then";
         findings.add(Warning, "witness-pending", None, evidence, remedy);
     }
+}
+
+/// The state of the witness in a few words. The time is that of the voter whose last check is oldest.
+pub(crate) fn describe(facts: &Facts) -> Option<String> {
+    facts.witness_states().next()?;
+    if !facts.has_witness() {
+        return Some("has no vote".to_owned());
+    }
+    if let Some(holder) = facts.holder() {
+        return Some(format!("held by {}", holder.name()));
+    }
+    let voters = facts.members.iter().filter(|it| facts.is_voter(it));
+    let ages = voters.map(|it| it.witness().filter(|state| state.is_usable)?.written_millis_ago);
+    Some(match ages.collect::<Option<Vec<u64>>>().and_then(|ages| ages.into_iter().max()) {
+        Some(millis) => {
+            format!("votes, checked by every voter in the last {} s", millis / 1_000 + 1)
+        }
+        None => "votes, but not every voter reports a successful check".to_owned(),
+    })
 }
 
 /// True if the witness would let any half of the working voters go on.
@@ -83,6 +105,11 @@ fn check_access(facts: &Facts, voter: &Member, findings: &mut Findings) {
             "it runs without --witness-url",
             manual("restart it with the --witness-url of the others, or all others without"),
         ),
+        // An enrolment needs all voters, and the cause may be with another one than the voter that sees the fault.
+        Some(fault) if !state.has_vote => {
+            let voters = facts.members.iter().filter(|it| facts.is_voter(it));
+            (fault.as_str(), Step::CheckWitness(voters.map(Into::into).collect()))
+        }
         Some(fault) => (fault.as_str(), Step::CheckWitness(vec![voter.into()])),
         None if state.is_slow => (
             "the location takes over half an election timeout, which is too late for a vote",
@@ -92,5 +119,24 @@ fn check_access(facts: &Facts, voter: &Member, findings: &mut Findings) {
     };
     let severity = critical_if(facts.has_witness() && !facts.has_leader());
     let evidence = format!("cannot use the witness: {reason}");
-    findings.add_steps(severity, "witness-unusable", Some(voter), evidence, vec![remedy]);
+    let mut remedy = vec![remedy];
+    if !state.has_vote && state.finds_nothing {
+        remedy.insert(0, manual("give all voters the same location, and mount its share on each"));
+    }
+    if state.has_vote && state.finds_nothing {
+        remedy.insert(
+            0,
+            manual(format!(
+                "mount the witness's share on {}, or correct its --witness-url; after a move, wait until all voters have the new URL",
+                voter.name()
+            )),
+        );
+        remedy.push(manual(format!(
+            "only if the location has lost its content for good, run `kvorum witness retire URL witness-{}-{:016x} \
+             --record-is-lost`, and a quorum of members then enrols a new witness",
+            ClusterId(facts.view.cluster_id),
+            state.id
+        )));
+    }
+    findings.add_steps(severity, "witness-unusable", Some(voter), evidence, remedy);
 }

@@ -84,3 +84,29 @@ fn a_hold_is_critical_and_only_the_other_disk_may_be_given_up() {
     assert!(of(&view).findings[0].evidence.contains("on its disk alone"));
     assert_eq!((of(&view).writes, replaces(&view)), (Writes::Succeed, true));
 }
+
+#[test]
+fn a_healthy_cluster_shows_when_the_witness_was_last_checked() {
+    assert_eq!(of(&healthy(2)).witness, None);
+    let mut view = with_witness(healthy(2));
+    state(&mut view, 0).written_millis_ago = Some(2_000);
+    assert_eq!(of(&view).witness.unwrap(), "votes, but not every voter reports a successful check");
+    state(&mut view, 1).written_millis_ago = Some(71_500);
+    assert_eq!(of(&view).witness.unwrap(), "votes, checked by every voter in the last 72 s");
+}
+
+#[test]
+fn an_empty_location_is_to_be_mounted_or_else_its_witness_retired() {
+    let mut view = with_witness(healthy(2));
+    view.cluster_id = 0xc1;
+    *state(&mut view, 1) = WitnessState {
+        id: 0xab,
+        is_usable: false,
+        fault: Some("nothing is there".to_owned()),
+        finds_nothing: true,
+        ..state(&mut view, 1).clone()
+    };
+    let remedy = of(&view).findings[0].to_proto().remedy;
+    assert!(remedy.starts_with("mount the witness's share on m1"), "{remedy}");
+    assert!(remedy.contains("retire URL witness-c1-00000000000000ab --record-is-lost"), "{remedy}");
+}

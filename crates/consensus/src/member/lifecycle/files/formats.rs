@@ -203,6 +203,8 @@ pub(crate) struct Record {
     pub(crate) split_peers: BTreeSet<MemberId>,
     /// If the member belongs to an automatic restore that has not ended: the number of voters with which it ends. Otherwise 0.
     pub(crate) attempt_quorum: u32,
+    /// The hash of the `--witness-url` at which the member has last written a record.
+    pub(crate) witness_url_hash: Option<u32>,
 }
 
 /// The kind of a fact in the record that names a member of [`Record::split_peers`].
@@ -211,21 +213,29 @@ const SPLIT_PEER: u64 = 1;
 /// The kind of the fact that holds [`Record::attempt_quorum`].
 const ATTEMPT_QUORUM: u64 = 2;
 
+/// The kind of the fact that holds [`Record::witness_url_hash`].
+const WITNESS_URL_HASH: u64 = 3;
+
 /// After damage, the member learns of a split brain again when the other side answers.
 pub(crate) const LIFECYCLE: Format<Record> = Format {
     name: "lifecycle",
     parse: |bytes| {
         let (member, facts) = unseal(*b"kvorumLC", bytes).ok_or_else(Record::default)?;
-        let quorum = facts.iter().find(|(kind, _)| *kind == ATTEMPT_QUORUM);
-        let attempt_quorum = quorum.and_then(|(_, it)| u32::try_from(*it).ok()).unwrap_or(0);
+        let number = |wanted| {
+            let (_, value) = facts.iter().find(|(kind, _)| *kind == wanted)?;
+            u32::try_from(*value).ok()
+        };
+        let attempt_quorum = number(ATTEMPT_QUORUM).unwrap_or(0);
+        let witness_url_hash = number(WITNESS_URL_HASH);
         let split_peers = facts.into_iter().filter(|(kind, _)| *kind == SPLIT_PEER);
         let split_peers = split_peers.map(|(_, id)| MemberId(id)).collect();
-        Ok(Record { member: MemberId(member), split_peers, attempt_quorum })
+        Ok(Record { member: MemberId(member), split_peers, attempt_quorum, witness_url_hash })
     },
     encode: |record| {
         let facts = record.split_peers.iter().map(|id| (SPLIT_PEER, id.0));
         let quorum = Some((ATTEMPT_QUORUM, record.attempt_quorum.into())).filter(|(_, it)| *it > 0);
-        seal(*b"kvorumLC", record.member.0, facts.chain(quorum).collect())
+        let url = record.witness_url_hash.map(|hash| (WITNESS_URL_HASH, hash.into()));
+        seal(*b"kvorumLC", record.member.0, facts.chain(quorum).chain(url).collect())
     },
 };
 
@@ -421,9 +431,11 @@ mod tests {
         let starts = Starts { directory_id: 9, records: [(MemberId(7), 5)].into() };
         check(&STARTS, Some(starts), b"kvorumST", [9, 7, 5]);
         let record =
-            Record { member: MemberId(9), split_peers: [MemberId(5)].into(), attempt_quorum: 0 };
+            Record { member: MemberId(9), split_peers: [MemberId(5)].into(), ..Record::default() };
         check(&LIFECYCLE, record, b"kvorumLC", [9, SPLIT_PEER, 5]);
         let record = Record { member: MemberId(9), attempt_quorum: 3, ..Record::default() };
         check(&LIFECYCLE, record, b"kvorumLC", [9, ATTEMPT_QUORUM, 3]);
+        let record = Record { member: MemberId(9), witness_url_hash: Some(7), ..Record::default() };
+        check(&LIFECYCLE, record, b"kvorumLC", [9, WITNESS_URL_HASH, 7]);
     }
 }

@@ -78,10 +78,10 @@ impl<E: Environment> Lifecycle<E> {
         let directory_id = self.health.starts.directory_id();
         let first_start = Some(peer::FirstStart { directory_id, record });
         let request =
-            peer::ProbeRequest { member_id: self.raft.id.0, first_start, ..Default::default() };
+            || peer::ProbeRequest { member_id: self.raft.id.0, first_start, ..Default::default() };
         let peers = peers.into_iter().filter(|id| !self.raft.is_me(*id));
         let asking =
-            peers.map(|id| async move { Some((id, self.health.send_probe(id, request).await?)) });
+            peers.map(|id| async move { Some((id, self.health.send_probe(id, request()).await?)) });
         let replies: Vec<_> = join_all(asking).await.into_iter().flatten().collect();
 
         let configurations = replies.iter().filter_map(|(_, reply)| reply.configuration.as_ref());

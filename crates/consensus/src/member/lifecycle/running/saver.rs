@@ -48,6 +48,7 @@ impl<E: Environment> Saver<E> {
         raft.peers.refusals.split_peers.lock().clone_from(&record.split_peers);
         raft.peers.refusals.forced_peers.lock().clone_from(&forced_peers);
         pilot.known_urls.lock().clone_from(&known_urls);
+        raft.witness.knowledge.lock().url_hash = record.witness_url_hash;
         let mut seen = Some(Seen::default());
         if raft.settings.witness.is_some() {
             seen = directory.read(&WITNESS)?.unwrap_or(seen);
@@ -95,7 +96,12 @@ impl<E: Environment> Saver<E> {
         let raft = &self.pilot.raft;
         let mut split_peers = raft.peers.refusals.split_peers.lock().clone();
         split_peers.retain(|id| !raft.has_removed(*id));
-        let record = Record { split_peers, attempt_quorum: raft.attempt.quorum(), ..self.record };
+        let record = Record {
+            member: self.record.member,
+            split_peers,
+            attempt_quorum: raft.attempt.quorum(),
+            witness_url_hash: raft.witness.knowledge.lock().url_hash,
+        };
         if record != self.record {
             self.write(&LIFECYCLE, record.clone()).await?;
             self.record = record;

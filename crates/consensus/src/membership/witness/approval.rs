@@ -1,0 +1,148 @@
+//! The leader approves a location: it runs the [`trial`] there, with the other voters as rivals, and then writes the [`marker`].
+//!
+//! A new witness is approved before it gets its vote. A witness that votes without a marker is approved late, because version 0.4.0
+//! has enrolled it, or because a lifecycle rule of the bucket has expired the marker.
+//!
+//! A new `--witness-url` is approved too. The marker then stands there without its record, so the witness counts as retired and is
+//! replaced. Until all voters pass the trial in the new location, the old witness keeps its vote, and the old URL would still work.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kvorum_proto::peer::{ProbeRequest, TrialWrite};
+use kvorum_types::MemberId;
+use kvorum_witness::trial::{self, Rivals};
+use kvorum_witness::{Call, Client, Version, WitnessId, marker};
+
+use super::WitnessTasks;
+use super::retry::Retry;
+use crate::environment::{Environment, random};
+use crate::raft::witness::Fault;
+
+/// The time between two looks at the marker, in check intervals: an hour by default.
+const MARKER_INTERVALS: u32 = 120;
+
+/// The other voters, as they race for the object of one trial.
+struct Voters<'a, E: Environment> {
+    tasks: &'a WitnessTasks<E>,
+    trial_id: WitnessId,
+}
+
+impl<E: Environment> WitnessTasks<E> {
+    /// Runs the trial together with the other voters.
+    async fn test_location(&self) -> Result<(), Fault> {
+        let witness = &self.raft.witness;
+        let rivals = Voters { tasks: self, trial_id: WitnessId(random::<E::Runtime>()) };
+        let name = witness.trial_name(rivals.trial_id);
+        let result = trial::run(&witness.location::<E::Runtime>(), &name, &rivals).await;
+        let Err(fault) = result.map_err(Fault::from) else { return Ok(()) };
+        if matches!(fault, Fault::IgnoresConditions(_)) {
+            witness.knowledge.lock().ban = Some(fault.clone());
+        }
+        Err(fault)
+    }
+
+    /// Tests the location of the record `id`, and writes the marker if the location passes.
+    pub(super) async fn approve(&self, id: WitnessId) -> Result<(), Fault> {
+        let witness = &self.raft.witness;
+        let location = witness.location::<E::Runtime>();
+        self.test_location().await?;
+
+        // A marker in the mount point of a share that has just gone would pass for a retired witness. So the record has to be there
+        // before and after the marker is written.
+        let record = witness.record_name(id);
+        self.touch(id).await?;
+        marker::write(&location, &record).await?;
+        let touched = self.touch(id).await;
+        if touched == Err(Fault::NoTrace) || touched == Err(Fault::Missing) {
+            location.call(&marker::name_for(&record), Call::Delete).await?;
+        }
+        touched
+    }
+
+    /// Approves the location of the configuration's witness while this member leads, if the marker is missing there.
+    pub(super) async fn run_late_approvals(self: Arc<Self>, check_interval: Duration) {
+        let mut retry = Retry::new(self.raft.election_timeout(), check_interval);
+        // The witness whose marker was last seen, and when.
+        let mut marked: Option<(WitnessId, Duration)> = None;
+        loop {
+            self.raft.pause(self.raft.heartbeat_interval()).await;
+            let Some(id) = self.raft.witness_id().filter(|_| self.can_race()) else {
+                // A voter that restarts may come back upgraded, or with the right URL.
+                retry.reset();
+                continue;
+            };
+            if !retry.is_due(self.raft.now()) {
+                continue;
+            }
+            let marked_ago = self.time_since(marked.filter(|it| it.0 == id).map(|it| it.1));
+            let is_look_due = marked_ago.is_none_or(|ago| ago >= MARKER_INTERVALS * check_interval);
+            let is_moved = self.raft.witness.is_moved();
+            let result = if is_moved {
+                self.approve_new_url(id).await
+            } else if is_look_due && self.is_usable_by(self.raft.id, id) && self.is_shared(id) {
+                self.approve_unless_marked(id).await
+            } else {
+                continue;
+            };
+            if result.is_ok() {
+                marked = Some((id, self.raft.now()));
+            }
+            // A move counts as pending until the leader's next check has found the marker.
+            retry.record(result.is_ok() && !is_moved, self.raft.now());
+            if let Err(error) = result
+                && let Some(suppressed) = self.raft.may_warn("the test of the witness's location")
+            {
+                tracing::warn!(
+                    %error,
+                    suppressed,
+                    "the witness's location has not passed its test: run `kvorum location check` with the --witness-url of each voter"
+                );
+            }
+        }
+    }
+
+    /// True if this member leads without a hold, and all other voters answer.
+    fn can_race(&self) -> bool {
+        let is_heard = |voter| self.raft.is_heard(voter, self.raft.election_timeout());
+        self.raft.leading_term().is_some()
+            && !self.raft.witness.knowledge.lock().is_location_unsafe()
+            && self.raft.witness.stand_in() != Some(self.raft.id)
+            && self.raft.voters().into_iter().all(is_heard)
+    }
+
+    async fn approve_unless_marked(&self, id: WitnessId) -> Result<(), Fault> {
+        let witness = &self.raft.witness;
+        match marker::exists(&witness.location::<E::Runtime>(), &witness.record_name(id)).await? {
+            true => Ok(()),
+            false => self.approve(id).await,
+        }
+    }
+
+    async fn approve_new_url(&self, id: WitnessId) -> Result<(), Fault> {
+        let witness = &self.raft.witness;
+        self.test_location().await?;
+        Ok(marker::write(&witness.location::<E::Runtime>(), &witness.record_name(id)).await?)
+    }
+}
+
+impl<E: Environment> Rivals for Voters<'_, E> {
+    fn members(&self) -> Vec<MemberId> {
+        let raft = &self.tasks.raft;
+        raft.voters().into_iter().filter(|voter| !raft.is_me(*voter)).collect()
+    }
+
+    fn latency(&self) -> Duration {
+        self.tasks.raft.longest_round_trip() / 2
+    }
+
+    async fn write(&self, rival: MemberId, race: u32, version: &Version) -> Option<bool> {
+        let Version { tag, generation } = version.clone();
+        let request = ProbeRequest {
+            member_id: self.tasks.raft.id.0,
+            trial_write: Some(TrialWrite { id: self.trial_id.0, race, tag, generation }),
+            ..ProbeRequest::default()
+        };
+        self.tasks.health.send_probe(rival, request).await?.has_won_race
+    }
+}

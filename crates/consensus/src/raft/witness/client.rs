@@ -1,0 +1,73 @@
+//! This member's calls to the witness's location, with their time limit.
+
+use std::marker::PhantomData;
+use std::time::Duration;
+
+use kvorum_witness::{Answer, Call, Client, StoreError, Version, WitnessId, trial};
+
+use super::Witness;
+use super::knowledge::Fault;
+use crate::environment::Runtime;
+
+/// The time limit of one call, in election timeouts.
+const CALL_ELECTIONS_MAX: u32 = 2;
+
+/// The location on the runtime `R`.
+pub(crate) struct Location<'a, R>(&'a Witness, PhantomData<fn() -> R>);
+
+impl Witness {
+    pub(crate) fn location<R: Runtime>(&self) -> Location<'_, R> {
+        Location(self, PhantomData)
+    }
+
+    /// The name of the record with this id.
+    pub(crate) fn record_name(&self, id: WitnessId) -> String {
+        id.name(self.cluster)
+    }
+
+    /// The name of the object of the trial with this id.
+    pub(crate) fn trial_name(&self, id: WitnessId) -> String {
+        format!("{}{}", trial::PREFIX, self.record_name(id))
+    }
+
+    /// Makes this member's write in a race of its leader's trial. True if the location has accepted the write.
+    pub(crate) async fn race<R: Runtime>(
+        &self,
+        id: WitnessId,
+        race: u32,
+        version: Version,
+    ) -> bool {
+        let call = Call::Replace(version, trial::text_of(race, self.me));
+        self.location::<R>().call_once(&self.trial_name(id), call).await.is_ok()
+    }
+}
+
+impl<R: Runtime> Client for Location<'_, R> {
+    async fn call_once(&self, name: &str, call: Call) -> Answer {
+        let witness = self.0;
+        let no_location = || StoreError::Failed(Fault::NoLocation.to_string());
+        let store = &witness.settings.as_ref().ok_or_else(no_location)?.store;
+        witness.knowledge.lock().request_count += 1;
+        let sent_at = self.now();
+        let time_limit = CALL_ELECTIONS_MAX * witness.election_timeout;
+        let timed_out = |_| StoreError::Failed(format!("no answer within {time_limit:?}"));
+        let is_write = matches!(call, Call::Replace(..));
+        let answer =
+            R::timeout(time_limit, store.call(name, call)).await.map_err(timed_out).flatten();
+        let mut knowledge = witness.knowledge.lock();
+        if is_write {
+            knowledge.failed_write = answer.clone().err();
+        }
+        let stored = answer?;
+        knowledge.is_slow = self.now() >= sent_at + witness.election_timeout / 2;
+        Ok(stored)
+    }
+
+    fn now(&self) -> Duration {
+        self.0.clock.now()
+    }
+
+    async fn sleep(&self, time: Duration) {
+        R::sleep(time).await;
+    }
+}
