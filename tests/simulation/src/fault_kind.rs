@@ -96,7 +96,7 @@ pub enum Kind {
 /// A kind of fault of a cluster with a witness.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum WitnessFault {
-    /// One machine or all do not reach the location.
+    /// One machine or all do not reach the location, or may not write there.
     LocationCut,
     /// The location is slow.
     LocationSlow,
@@ -104,6 +104,10 @@ pub enum WitnessFault {
     AnswersLost,
     /// Writes to it fail, and are applied later.
     WritesLate,
+    /// One machine or all see an empty folder, or a bucket that answers 404.
+    Unmounted,
+    /// The leader is stopped cleanly, often while it holds the witness.
+    HolderStopped,
     /// The network splits the machines into halves.
     HalvesCut,
     /// The halves meet for a moment between two cuts.
@@ -229,11 +233,13 @@ impl Kind {
 
 impl WitnessFault {
     /// All kinds.
-    pub const ALL: [WitnessFault; 9] = [
+    pub const ALL: [WitnessFault; 11] = [
         WitnessFault::LocationCut,
         WitnessFault::LocationSlow,
         WitnessFault::AnswersLost,
         WitnessFault::WritesLate,
+        WitnessFault::Unmounted,
+        WitnessFault::HolderStopped,
         WitnessFault::HalvesCut,
         WitnessFault::Flapping,
         WitnessFault::HalfLost,
@@ -248,6 +254,8 @@ impl WitnessFault {
             WitnessFault::LocationSlow => "location slow",
             WitnessFault::AnswersLost => "location loses answers",
             WitnessFault::WritesLate => "location writes late",
+            WitnessFault::Unmounted => "location unmounted",
+            WitnessFault::HolderStopped => "holder stopped",
             WitnessFault::HalvesCut => "halves cut",
             WitnessFault::Flapping => "flapping",
             WitnessFault::HalfLost => "half lost",

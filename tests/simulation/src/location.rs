@@ -1,5 +1,5 @@
 //! The location of a witness: a bucket or a folder that delays, loses answers, applies writes late, and is cut off from some
-//! machines. A folder runs the real code on a simulated disk.
+//! machines, or unmounted. Some kinds of bucket limit the rate of writes, or break their conditions. A folder runs the real code on a simulated disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -10,7 +10,8 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use kvorum_disk::{Disk, FaultyDisk};
 use kvorum_witness::{
-    Answer, Call, Folder, Memory, PendingAnswer, Record, Store, StoreError, WitnessId,
+    Answer, Call, Folder, Memory, PendingAnswer, Record, Store, StoreError, Version, WitnessId,
+    marker,
 };
 use openraft_rt::AsyncRuntime;
 use parking_lot::Mutex;
@@ -23,11 +24,18 @@ use crate::switches::LocationKind;
 /// The longest usual time of a request or of an answer.
 const DELAY_MAX: Duration = Duration::from_millis(25);
 
+/// The least time between two writes to an object of a bucket with a rate limit.
+const WRITE_INTERVAL_MIN: Duration = Duration::from_secs(1);
+
 /// A fault on the way from one machine to the location.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Trouble {
     /// No request arrives.
     Cut,
+    /// The machine sees an empty folder of its own, or a bucket that answers 404.
+    Unmounted,
+    /// Reads work, and writes are refused.
+    ReadOnly,
     /// Each direction takes up to this much longer.
     Slow(Duration),
     /// Half of the answers are lost. The client then fails, hangs, or repeats the request.
@@ -66,6 +74,14 @@ struct State {
     /// The names that a fault has deleted or put back.
     damaged: BTreeSet<String>,
     writes: Vec<Write>,
+    /// The last write to each object.
+    last_writes: BTreeMap<String, LastWrite>,
+}
+
+struct LastWrite {
+    by: MachineId,
+    at: Duration,
+    replaced: Option<Version>,
 }
 
 /// One machine's access to the location.
@@ -92,6 +108,7 @@ impl Location {
             histories: BTreeMap::new(),
             damaged: BTreeSet::new(),
             writes: Vec::new(),
+            last_writes: BTreeMap::new(),
         })))
     }
 
@@ -163,6 +180,26 @@ impl Location {
         state.damaged.insert(name);
     }
 
+    /// Deletes the markers of all records, which leaves the location as version 0.4.0 does.
+    pub fn delete_markers(&self) {
+        let state = self.0.lock();
+        for name in state.histories.keys() {
+            state
+                .execute(MachineId(0), &marker::name_for(name), Call::Delete)
+                .expect("the location works");
+        }
+    }
+
+    /// The present behaviour of the location.
+    pub fn kind(&self) -> LocationKind {
+        self.0.lock().kind
+    }
+
+    /// Makes the location behave as another kind of bucket from now on.
+    pub fn set_kind(&self, kind: LocationKind) {
+        self.0.lock().kind = kind;
+    }
+
     /// The writes since the last call.
     pub fn take_writes(&self) -> Vec<Write> {
         std::mem::take(&mut self.0.lock().writes)
@@ -180,7 +217,11 @@ impl Location {
             drop(reply.take().map(|reply| reply.send(failure())));
             SimRuntime::sleep(up_to(time)).await;
         }
-        let apply = || self.0.lock().apply(by, &name, call.clone());
+        let apply = || match trouble {
+            Some(Trouble::ReadOnly) if call != Call::Read => failure(),
+            Some(Trouble::Unmounted) => self.0.lock().execute_unmounted(by, &name, call.clone()),
+            _ => self.0.lock().apply(by, &name, call.clone()),
+        };
         let applied = (trouble != Some(Trouble::Cut)).then(apply);
         SimRuntime::sleep(up_to(delay_max)).await;
         let answer = match (trouble, scheduler::random() % 6) {
@@ -197,7 +238,7 @@ impl Location {
 
 impl State {
     fn apply(&mut self, by: MachineId, name: &str, call: Call) -> Answer {
-        let stored = self.execute(by, name, call.clone())?;
+        let stored = self.execute_in_time(by, name, call.clone())?;
         match (call, stored.as_ref().and_then(|it| Record::decode(&it.text))) {
             (Call::Delete, _) => drop(self.histories.remove(name)),
             (Call::Create(_) | Call::Replace(..), Some(after)) => {
@@ -211,20 +252,59 @@ impl State {
         Ok(stored)
     }
 
-    fn execute(&self, by: MachineId, name: &str, call: Call) -> Answer {
-        let in_folder = |path: &str, call| {
-            self.disk.create_dir_all(Path::new(path)).expect("the disk works");
-            Folder::new(self.disk.clone(), path.into()).execute(name, call)
+    /// Adds the behaviour that depends on the last write to an object.
+    fn execute_in_time(&mut self, by: MachineId, name: &str, call: Call) -> Answer {
+        let replaced = match &call {
+            Call::Read | Call::Delete => return self.execute(by, name, call),
+            Call::Create(_) => None,
+            Call::Replace(version, _) => Some(version.clone()),
         };
+        let now = Duration::from_nanos(scheduler::now());
+        let stored = match (self.kind, self.last_writes.get(name), call) {
+            (LocationKind::RateLimited, Some(last), _) if now < last.at + WRITE_INTERVAL_MIN => {
+                return Err(StoreError::Failed("429 Too Many Requests".to_owned()));
+            }
+            (LocationKind::ChecksEarly, Some(last), Call::Replace(_, text))
+                if last.by != by && last.replaced == replaced =>
+            {
+                self.overwrite(name, text)?
+            }
+            (_, _, call) => self.execute(by, name, call)?,
+        };
+        self.last_writes.insert(name.to_owned(), LastWrite { by, at: now, replaced });
+        Ok(stored)
+    }
+
+    fn execute(&self, by: MachineId, name: &str, call: Call) -> Answer {
         match (self.kind, call) {
-            (LocationKind::Folder, call) => in_folder("/share", call),
-            (LocationKind::LocalFolders, call) => in_folder(&format!("/{by}"), call),
-            (LocationKind::IgnoresConditions, Call::Replace(_, text)) => {
-                self.bucket.execute(name, Call::Delete)?;
-                self.bucket.execute(name, Call::Create(text))
+            (LocationKind::Folder, call) => self.in_folder("/share", name, call),
+            (LocationKind::LocalFolders, call) => self.in_folder(&format!("/{by}"), name, call),
+            (LocationKind::IgnoresConditions, Call::Replace(_, text)) => self.overwrite(name, text),
+            (LocationKind::RevivesDeleted, Call::Replace(_, text))
+                if self.bucket.execute(name, Call::Read)?.is_none() =>
+            {
+                self.overwrite(name, text)
             }
             (_, call) => self.bucket.execute(name, call),
         }
+    }
+
+    fn execute_unmounted(&self, by: MachineId, name: &str, call: Call) -> Answer {
+        match (self.kind, call) {
+            (LocationKind::Folder, call) => self.in_folder(&format!("/{by}"), name, call),
+            (_, Call::Read | Call::Delete) => Ok(None),
+            (_, Call::Create(_) | Call::Replace(..)) => Err(StoreError::Failed("404".to_owned())),
+        }
+    }
+
+    fn in_folder(&self, path: &str, name: &str, call: Call) -> Answer {
+        self.disk.create_dir_all(Path::new(path)).expect("the disk works");
+        Folder::new(self.disk.clone(), path.into()).execute(name, call)
+    }
+
+    fn overwrite(&self, name: &str, text: String) -> Answer {
+        self.bucket.execute(name, Call::Delete)?;
+        self.bucket.execute(name, Call::Create(text))
     }
 }
 

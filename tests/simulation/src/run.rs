@@ -197,10 +197,13 @@ impl Plan {
         let mut random = |bound| source.below(bound);
         let mut profile = Profile::draw(&mut random);
         let count = [2, 2, 2, 2, 2, 3, 4, 4][random(8) as usize];
-        let kind = match random(16) {
+        let kind = match random(32) {
             0 => LocationKind::IgnoresConditions,
             1 => LocationKind::LocalFolders,
-            2..8 => LocationKind::Folder,
+            2 => LocationKind::RevivesDeleted,
+            3 => LocationKind::ChecksEarly,
+            4..9 => LocationKind::RateLimited,
+            9..20 => LocationKind::Folder,
             _ => LocationKind::Bucket,
         };
         let autopilot = (random(2) == 0).then(|| AutopilotSwitch::draw(count, &mut random));

@@ -66,6 +66,12 @@ pub enum LocationKind {
     Bucket,
     /// A shared folder.
     Folder,
+    /// A bucket that accepts one write a second to an object.
+    RateLimited,
+    /// A bucket that ignores the condition of a write to a missing object.
+    RevivesDeleted,
+    /// A share that checks the condition of a write before it applies that of another machine, as an SMB rename does.
+    ChecksEarly,
     /// A bucket that takes every write.
     IgnoresConditions,
     /// A folder on each machine's own disk.
@@ -75,7 +81,7 @@ pub enum LocationKind {
 impl LocationKind {
     /// True if a witness there may get a vote.
     pub fn is_sound(self) -> bool {
-        matches!(self, LocationKind::Bucket | LocationKind::Folder)
+        matches!(self, LocationKind::Bucket | LocationKind::Folder | LocationKind::RateLimited)
     }
 }
 

@@ -4,7 +4,7 @@ use futures_util::FutureExt;
 
 use super::drawn::Draws;
 use super::links::between;
-use super::repair::later;
+use super::repair::{later, restart_after};
 use crate::fault_kind::WitnessFault;
 use crate::location::Trouble;
 use crate::machine_id::MachineId;
@@ -18,10 +18,12 @@ pub(super) fn happen(world: &World, fault: WitnessFault, id: MachineId, mut draw
     world.note_fault(fault.name(), id);
     let time = draws.elections(world.profile());
     let trouble = match fault {
+        WitnessFault::LocationCut if draws.below(3) == 0 => Trouble::ReadOnly,
         WitnessFault::LocationCut => Trouble::Cut,
         WitnessFault::LocationSlow => Trouble::Slow(time / 4),
         WitnessFault::AnswersLost => Trouble::LosesAnswers,
         WitnessFault::WritesLate => Trouble::WritesLate(time),
+        WitnessFault::Unmounted => Trouble::Unmounted,
         _ => return world.spawn(in_steps(world.clone(), fault, id, draws).boxed()),
     };
     let ids = if draws.below(2) == 0 { vec![id] } else { world.machines() };
@@ -37,12 +39,23 @@ async fn in_steps(world: World, fault: WitnessFault, id: MachineId, mut draws: D
         cut_in_two(&world, HOLD_ELECTIONS + draws.below(8) as u32, &mut draws);
         world.sleep(HOLD_ELECTIONS * timeout).await;
     }
+    if fault == WitnessFault::HolderStopped {
+        return stop_leader(&world, &mut draws).await;
+    }
     let Some(_operator) = world.try_operate().filter(|_| !world.is_over()) else { return };
     match fault {
         WitnessFault::HalfLost => world.lose_half().await,
         WitnessFault::RecordLost => world.lose_record().await,
         WitnessFault::CopyIsolated => world.run_isolated_copy(id, draws.below(2) == 0).await,
         _ => {}
+    }
+}
+
+async fn stop_leader(world: &World, draws: &mut Draws) {
+    let Some(leader) = world.leader().filter(|_| !world.is_over()) else { return };
+    // A stopping member begins no hold, so its run has to end in any case.
+    if world.leave_witness(leader).await.is_some() {
+        restart_after(world, leader, draws.millis(10, 5_000), "leader stopped", World::kill);
     }
 }
 

@@ -163,7 +163,7 @@ impl World {
         holders.filter_map(|node| Some(node.member_id?.0)).collect()
     }
 
-    fn faulty_members(&self) -> BTreeSet<u64> {
+    pub(super) fn faulty_members(&self) -> BTreeSet<u64> {
         let state = self.state();
         let is_sound = |node: &Node| {
             let is_linked = node.resets_until <= self.now()

@@ -48,6 +48,7 @@ mod sightings;
 mod small_disks;
 mod state_damage;
 mod statefulset;
+mod tolerance;
 mod wipe;
 mod witness;
 mod witness_faults;
@@ -162,6 +163,7 @@ struct State {
     /// Observations of the members, for the judge.
     sightings: Vec<Sighting>,
     logs: Logs,
+    tolerance: tolerance::Tolerance,
     leaps: Vec<ClockJump>,
     /// The newest term at the time when the last member served again after the faults.
     calm_term: Option<u64>,
@@ -223,6 +225,7 @@ impl World {
                 ids.map(MachineId::assigned_member),
                 profile.auto_promote,
             ),
+            tolerance: tolerance::Tolerance::default(),
             quorum_events: Vec::new(),
             custody_events: Vec::new(),
             recovery_events: Vec::new(),

@@ -62,6 +62,7 @@ impl World {
             return;
         }
         self.check_bootstrap(id);
+        self.check_tolerance(id);
         let Some((index, revision)) = self.newly_applied(id) else { return };
         for other in self.machines() {
             self.see_log(other);
@@ -267,6 +268,7 @@ impl World {
         let looking = async move {
             for look in 0_u64.. {
                 world.sleep(LOOK).await;
+                world.see_faults();
                 for id in world.machines() {
                     let Some(connection) = world.connection(id) else { continue };
                     world.look_at(id, &connection, look % LOOKS_A_HASH == 0);

@@ -68,6 +68,12 @@ impl World {
         self.location().put_back(id, counter.unwrap_or(0));
     }
 
+    /// Takes the last step of a clean shutdown. None if the member's process has ended meanwhile.
+    pub async fn leave_witness(&self, id: MachineId) -> Option<()> {
+        let member = self.member(id)?;
+        self.run_on(id, async move { member.leave_witness().await }).await
+    }
+
     /// True if a member's disk says that it holds the witness.
     pub(super) fn remembers_holding(&self, id: MachineId) -> bool {
         let saved = self.saved_record(id).zip(self.member_id(id));

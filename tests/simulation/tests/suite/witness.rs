@@ -7,11 +7,13 @@ use crate::signs::run_seeds;
 const SEEDS: u64 = 40;
 
 /// Each must show in some seed.
-const SIGNS: [&str; 6] = [
+const SIGNS: [&str; 8] = [
     "witness: held",
     "witness: released",
     "half lost: done",
     "record deleted",
+    "location unmounted",
+    "leader stopped",
     "isolated copy started",
     "majority held with the witness",
 ];
