@@ -24,6 +24,8 @@ class Fault(Enum):
     FORBID = "answers 403"
     ODD_KEYS = "adds keys that are no valid paths to a listing"
     IGNORE_CONDITIONS = "drops If-Match and If-None-Match, and the signature that covers them"
+    UNQUOTED_TAGS = "matches If-Match only without quotes"
+    IGNORE_UNQUOTED_TAGS = "refuses If-Match with quotes, and ignores it without"
     STALL = "sends half of the answer, and waits until the client closes the connection"
 
 
@@ -95,6 +97,13 @@ class Handler(http.server.BaseHTTPRequestHandler):
         self.close_connection = fault in (Fault.BREAK, Fault.LOSE_ANSWER)
         if fault == Fault.BREAK:
             return
+        if fault in (Fault.UNQUOTED_TAGS, Fault.IGNORE_UNQUOTED_TAGS) and (tag := self.headers.get("If-Match")):
+            if tag.startswith('"'):
+                self.send_error(412, "Quoted Tag")
+                return
+            del self.headers["If-Match"], self.headers["Authorization"]
+            if fault == Fault.UNQUOTED_TAGS:
+                self.headers["If-Match"] = f'"{tag}"'
         if fault == Fault.IGNORE_CONDITIONS:
             for name in ("If-Match", "If-None-Match", "Authorization"):
                 del self.headers[name]

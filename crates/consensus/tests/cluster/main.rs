@@ -44,4 +44,5 @@ mod sync_reports;
 mod transfers;
 mod watchdog;
 mod witness;
+mod witness_location;
 mod writes;

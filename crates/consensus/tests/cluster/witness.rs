@@ -11,14 +11,14 @@ use kvorum_types::MemberId;
 use kvorum_witness::{Call, Vote};
 
 use crate::harness::{
-    Cluster, Gate, Node, Plan, STRICT, block_until, eventually, files, put, remove, simulate,
+    Cluster, Gate, Node, Plan, STRICT, add, block_until, eventually, files, put, remove, simulate,
     sleep, spawn, timeout,
 };
 
-const ELECTION_TIMEOUT: Duration = Duration::from_millis(400);
+pub const ELECTION_TIMEOUT: Duration = Duration::from_millis(400);
 
 /// Longer than any election.
-const ELECTIONS: Duration = Duration::from_secs(4);
+pub const ELECTIONS: Duration = Duration::from_secs(4);
 
 /// The cluster with its leader and a follower, once the witness is ready.
 async fn start(plan: Plan) -> (Cluster, MemberId, MemberId) {
@@ -30,7 +30,7 @@ async fn start(plan: Plan) -> (Cluster, MemberId, MemberId) {
 }
 
 /// Returns the id of the witness.
-async fn wait_until_whole(cluster: &Cluster) -> u64 {
+pub async fn wait_until_whole(cluster: &Cluster) -> u64 {
     let state = |node: &Node| {
         node.member.witness().filter(|it| it.has_vote && it.is_usable && it.holder.is_none())
     };
@@ -38,13 +38,13 @@ async fn wait_until_whole(cluster: &Cluster) -> u64 {
     state(&cluster.nodes[0]).unwrap().id
 }
 
-async fn wait_for_new_witness(cluster: &Cluster, old: u64) {
+pub async fn wait_for_new_witness(cluster: &Cluster, old: u64) {
     let has_new = |node: &Node| node.member.witness().is_some_and(|it| it.has_vote && it.id != old);
     eventually("a new witness", || cluster.nodes.iter().all(has_new)).await;
     wait_until_whole(cluster).await;
 }
 
-async fn assert_waits(node: &Node, reason: &str) {
+pub async fn assert_waits(node: &Node, reason: &str) {
     eventually(reason, || node.member.doubt().is_some_and(|doubt| doubt.contains(reason))).await;
     let read = timeout(ELECTIONS, node.member.read_barrier()).await;
     assert!(!matches!(read, Ok(Ok(()))), "{} serves a read", node.id);
@@ -209,6 +209,76 @@ fn the_witness_votes_only_beside_an_even_number_of_voters() {
         wait_for_new_witness(&cluster, first).await;
         cluster.take(leader).kill().await;
         cluster.all_serve().await;
+        cluster
+    });
+}
+
+#[test]
+fn the_witness_stays_until_a_third_voter_has_its_vote() {
+    simulate_with(2, async |mut cluster, leader, follower| {
+        let location = cluster.network.location();
+        cluster.change_when_healthy(leader, add(3, false)).await;
+        sleep(ELECTIONS).await;
+        let disk = cluster.take(leader).kill().await;
+        cluster.node(follower).put("key", "1").await.unwrap();
+        cluster.restart(leader, disk).await;
+        cluster.join(3).await;
+        cluster.wait_for_vote(MemberId(3)).await;
+        eventually("the record's deletion", || location.records().is_empty()).await;
+        cluster.all_serve().await;
+        cluster
+    });
+}
+
+#[test]
+fn a_holder_that_stops_leaves_the_witness_to_a_peer_that_lacks_nothing() {
+    for has_written in [false, true] {
+        simulate_with(2, async move |mut cluster, holder, first| {
+            sleep(ELECTIONS).await;
+            let disk = cluster.take(first).stop().await;
+            let member = cluster.node(holder).member.clone();
+            eventually("a hold", || member.witness().unwrap().is_acknowledging).await;
+            if has_written {
+                cluster.node(holder).put("key", "only copy").await.unwrap();
+            }
+            member.leave_witness().await;
+            cluster.take(holder).stop().await;
+            cluster.restart(first, disk).await;
+            match has_written {
+                true => assert_waits(cluster.node(first), "holds the witness").await,
+                false => cluster.all_serve().await,
+            }
+            cluster
+        });
+    }
+}
+
+#[test]
+fn a_witness_that_is_ahead_of_two_reverted_disks_is_replaced() {
+    simulate_with(2, async |mut cluster, leader, follower| {
+        let old = wait_until_whole(&cluster).await;
+        let snapshots = [leader, follower].map(|id| cluster.node(id).disk.fork());
+        // After the revert, the other member leads the term that the record has.
+        assert_eq!(cluster.change_leader().await, follower);
+        cluster.node(follower).put_noise("key", 20, 10).await;
+        for _ in 0..20 {
+            cluster.node(follower).put("key", "lost").await.unwrap();
+        }
+        sleep(Duration::from_secs(31)).await;
+        cluster.ids().into_iter().for_each(|id| cluster.network.disturb_location(id, Trouble::Cut));
+        cluster.take(leader).kill().await;
+        cluster.take(follower).kill().await;
+        for (id, disk) in [leader, follower].into_iter().zip(snapshots) {
+            cluster.restart(id, disk).await;
+        }
+        cluster.all_serve().await;
+        cluster.network.location().repair(|_, _| true);
+        sleep(Duration::from_secs(90)).await;
+        let witness = wait_until_whole(&cluster).await;
+        let lost = cluster.leader().await;
+        cluster.take(lost).kill().await;
+        let put = cluster.nodes[0].put("key", "1").await;
+        assert!(put.is_ok(), "{put:?} with the witness {witness:x}, which was {old:x}");
         cluster
     });
 }
@@ -408,7 +478,7 @@ fn a_hold_ends_under_load_although_the_follower_is_slow() {
     }
 }
 
-fn simulate_with(
+pub fn simulate_with(
     member_count: u64,
     script: impl AsyncFn(Cluster, MemberId, MemberId) -> Cluster + Copy + 'static,
 ) {

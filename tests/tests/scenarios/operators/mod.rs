@@ -17,6 +17,7 @@ mod outages;
 mod quotas;
 mod reference;
 mod top;
+mod witness;
 
 use std::process::{Command, Output};
 

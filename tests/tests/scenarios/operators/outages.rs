@@ -11,7 +11,11 @@ use super::doctor::{finding, patient};
 use super::{control, run};
 
 /// Runs the doctor until its output has all `parts`. No run may advise a force.
-async fn doctor_says(endpoints: &[String], flags: &[&str], parts: &[&str]) -> (i32, String) {
+pub(super) async fn doctor_says(
+    endpoints: &[String],
+    flags: &[&str],
+    parts: &[&str],
+) -> (i32, String) {
     let endpoints = endpoints.join(",");
     let arguments = [&["doctor", "--endpoints", &endpoints], flags].concat();
     eventually("the findings", async || {

@@ -51,6 +51,7 @@ pub struct Plan {
     pub reserve_bytes: u64,
     pub mvcc: kvorum_mvcc::Config,
     pub has_witness: bool,
+    pub witness_url: &'static str,
     pub adjust: fn(&mut Settings),
 }
 
@@ -65,6 +66,7 @@ impl Plan {
             reserve_bytes: 0,
             mvcc: kvorum_mvcc::Config::default(),
             has_witness: false,
+            witness_url: "",
             adjust: |_| {},
         }
     }

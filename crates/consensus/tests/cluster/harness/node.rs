@@ -54,7 +54,10 @@ impl Node {
         let adjust = |start: &mut MemberSetup<Endpoint>| {
             start.settings = plan.settings(id);
             let store = network.location().store_of(network.machine_of(id));
-            start.settings.witness = plan.has_witness.then(|| WitnessSettings::new(store));
+            start.settings.witness = plan.has_witness.then(|| WitnessSettings {
+                url: plan.witness_url.to_owned(),
+                ..WitnessSettings::new(store)
+            });
             start.disk = disks.as_ref().map_or(mounted, Disks::disk);
             start.mvcc = plan.mvcc.clone();
             start.wal = plan.wal(&start.wal);

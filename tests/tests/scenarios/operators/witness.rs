@@ -1,0 +1,136 @@
+//! An operator tests a location, and stops, moves and retires the witness of two members.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use kvorum_testkit::{Cluster, eventually, executable};
+use tempfile::TempDir;
+
+use super::outages::doctor_says;
+
+const HEALTHY: &str = "witness: votes, checked by every voter in the last";
+
+fn url(folder: &Path) -> String {
+    format!("file://{}", folder.display())
+}
+
+/// Runs `kvorum`. Returns its exit code, and all that it has printed.
+fn kvorum(arguments: &[&str]) -> (i32, String) {
+    let output = Command::new(executable()).args(arguments).output().unwrap();
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    (output.status.code().unwrap(), text)
+}
+
+/// Starts two members, and waits until their witness is healthy. Returns the name of its record too.
+async fn start(location: &Path) -> (Cluster, String) {
+    let flags = [format!("--witness-url={}", url(location))];
+    let cluster = Cluster::of(2).as_processes().flags(flags).start().await;
+    doctor_says(&cluster.client_urls(), &[], &[HEALTHY]).await;
+    let name = free_witness(location).await;
+    (cluster, name)
+}
+
+/// Waits until the location has a witness that nobody holds, and returns its name.
+async fn free_witness(location: &Path) -> String {
+    eventually("a free witness", async || {
+        let (_, shown) = kvorum(&["witness", "show", &url(location)]);
+        let name = shown.lines().find_map(|line| Some(line.split_once(": not held")?.0.to_owned()));
+        name.ok_or(shown)
+    })
+    .await
+}
+
+/// The index of the last log entry of a stopped member.
+fn last_index(data_dir: &Path) -> u64 {
+    let (_, json) = kvorum(&["inspect", &data_dir.display().to_string(), "-w", "json"]);
+    let inspection: serde_json::Value = serde_json::from_str(&json).unwrap();
+    inspection["last_entry"]["index"].as_u64().unwrap()
+}
+
+/// Restarts both members at once, so that they look at the location now.
+async fn restart_both(cluster: &mut Cluster, flags: &[&str]) {
+    for member in 0..2 {
+        cluster.stop(member).await;
+    }
+    (0..2).for_each(|member| cluster.launch_with(member, flags));
+}
+
+#[test]
+fn a_folder_passes_its_check_and_is_empty_afterwards_and_a_missing_one_fails() {
+    let folder = TempDir::new().unwrap();
+    let (code, lines) = kvorum(&["location", "check", &url(folder.path())]);
+    assert_eq!(
+        (code, lines.lines().filter(|it| it.starts_with("ok ")).count()),
+        (0, 12),
+        "{lines}"
+    );
+    assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
+
+    let missing = folder.path().join("unmounted");
+    let (code, lines) = kvorum(&["location", "check", &url(&missing)]);
+    assert_eq!(code, 1, "{lines}");
+    assert_eq!(lines.lines().filter(|it| it.starts_with("FAILED")).count(), 2, "{lines}");
+    assert!(!missing.exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_first_member_of_an_idle_cluster_that_was_stopped_starts_alone() {
+    for stops_leader_first in [false, true] {
+        let location = TempDir::new().unwrap();
+        let (mut cluster, _) = start(location.path()).await;
+        let leader = cluster.wait_leader().await;
+        let first = if stops_leader_first { leader } else { 1 - leader };
+        cluster.stop(first).await;
+        doctor_says(&cluster.client_urls()[1 - first..][..1], &[], &["witness: held by"]).await;
+        // A busy machine may cause an election, whose first entry the second member then commits alone.
+        let status = cluster.endpoint(1 - first).status().await.unwrap();
+        let is_idle = last_index(cluster.data_dir(first)) == status.raft_index;
+        cluster.stop(1 - first).await;
+        let (_, shown) = kvorum(&["witness", "show", &url(location.path())]);
+        assert!(shown.contains("not held") || !is_idle, "{shown}");
+        let survivor = if is_idle { first } else { 1 - first };
+        cluster.restart(survivor).await;
+        eventually("a put", async || cluster.endpoint(survivor).put("key", "value").await).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_emptied_location_keeps_its_vote_until_the_operator_retires_the_witness() {
+    let location = TempDir::new().unwrap();
+    let url = url(location.path());
+    let (mut cluster, name) = start(location.path()).await;
+    for member in 0..2 {
+        cluster.stop(member).await;
+    }
+    fs::remove_dir_all(location.path()).unwrap();
+    fs::create_dir(location.path()).unwrap();
+    (0..2).for_each(|member| cluster.launch_with(member, &[]));
+    let advice = format!("kvorum witness retire URL {name} --record-is-lost");
+    doctor_says(&cluster.client_urls(), &[], &["mount the witness's share", &advice]).await;
+
+    let (code, refusal) = kvorum(&["witness", "retire", &url, &name]);
+    assert!(code == 1 && refusal.contains("no trace of that witness"), "{refusal}");
+    let retired = kvorum(&["witness", "retire", &url, &name, "--record-is-lost"]);
+    assert_eq!(retired, (0, format!("{name}: retired\n")));
+    doctor_says(&cluster.client_urls(), &[], &[HEALTHY]).await;
+    assert_ne!(free_witness(location.path()).await, name);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_url_moves_the_witness_and_the_old_record_is_retired_by_its_cluster() {
+    let [old, new] = [(); 2].map(|()| TempDir::new().unwrap());
+    let (mut cluster, name) = start(old.path()).await;
+    restart_both(&mut cluster, &[&format!("--witness-url={}", url(new.path()))]).await;
+    doctor_says(&cluster.client_urls(), &[], &[HEALTHY]).await;
+    assert_ne!(free_witness(new.path()).await, name);
+
+    let cluster_id = name.split('-').nth(1).unwrap();
+    let retire = |witness| kvorum(&["witness", "retire", &url(old.path()), witness]);
+    assert_eq!(retire(cluster_id).0, 0);
+    assert_eq!(retire(&name).0, 0);
+    let (code, text) = retire(cluster_id);
+    assert!(code == 1 && text.contains("were retired before"), "{text}");
+    let (_, shown) = kvorum(&["witness", "show", &url(old.path())]);
+    assert_eq!(shown, format!("{name}: retired\n"));
+}
