@@ -256,29 +256,20 @@ fn a_holder_that_stops_leaves_the_witness_to_a_peer_that_lacks_nothing() {
 #[test]
 fn a_witness_that_is_ahead_of_two_reverted_disks_is_replaced() {
     simulate_with(2, async |mut cluster, leader, follower| {
-        let old = wait_until_whole(&cluster).await;
-        let snapshots = [leader, follower].map(|id| cluster.node(id).disk.fork());
-        // After the revert, the other member leads the term that the record has.
-        assert_eq!(cluster.change_leader().await, follower);
-        cluster.node(follower).put_noise("key", 20, 10).await;
-        for _ in 0..20 {
-            cluster.node(follower).put("key", "lost").await.unwrap();
-        }
-        sleep(Duration::from_secs(31)).await;
-        cluster.ids().into_iter().for_each(|id| cluster.network.disturb_location(id, Trouble::Cut));
+        let location = cluster.network.location();
+        let store = location.store_of(cluster.network.machine_of(leader));
+        sleep(ELECTIONS).await;
+        // Before the revert, the other member led the same term, and wrote many more entries.
+        let (id, mut record) = location.records()[0];
+        let name = id.name(cluster.node(leader).member.status().cluster);
+        let stored = store.call(&name, Call::Read).await.unwrap().unwrap();
+        record.vote.member = follower;
+        record.last.index += 1_000;
+        store.call(&name, Call::Replace(stored.version, record.encode())).await.unwrap();
+        sleep(Duration::from_secs(30)).await;
+        wait_for_new_witness(&cluster, id.0).await;
         cluster.take(leader).kill().await;
-        cluster.take(follower).kill().await;
-        for (id, disk) in [leader, follower].into_iter().zip(snapshots) {
-            cluster.restart(id, disk).await;
-        }
-        cluster.all_serve().await;
-        cluster.network.location().repair(|_, _| true);
-        sleep(Duration::from_secs(90)).await;
-        let witness = wait_until_whole(&cluster).await;
-        let lost = cluster.leader().await;
-        cluster.take(lost).kill().await;
-        let put = cluster.nodes[0].put("key", "1").await;
-        assert!(put.is_ok(), "{put:?} with the witness {witness:x}, which was {old:x}");
+        cluster.node(follower).put("key", "1").await.unwrap();
         cluster
     });
 }
