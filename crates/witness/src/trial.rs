@@ -69,7 +69,7 @@ pub enum Cause {
     /// The location has accepted a write that it had to refuse. This verdict is final: another trial might miss the fault.
     #[error("no, the location has accepted a write whose condition was false")]
     IgnoresCondition,
-    /// A read has not shown the last write.
+    /// A read has shown something else than the last write.
     #[error("a read does not show the last write: the location is a cache or a replica")]
     StaleRead,
     /// This rival has not taken part.
@@ -176,7 +176,8 @@ impl<C: Client> Trial<'_, C> {
         let first = Property::Creates.check(self.write(None, "trial-first").await)?;
         let mut current =
             Property::Replaces.check(self.write(Some(&first.version), "trial-second").await)?;
-        Property::RefusesOutdated.check(self.expect_refusal(&first.version, "trial-old").await)?;
+        let outdated = self.expect_refusal(&first.version, Some(&current.text), "trial-old").await;
+        Property::RefusesOutdated.check(outdated)?;
 
         for rival in rivals.members() {
             current = Property::IsShared.check(self.let_write(rival, &current, rivals).await)?;
@@ -195,7 +196,7 @@ impl<C: Client> Trial<'_, C> {
         }
 
         Property::Deletes.check(self.delete().await)?;
-        Property::RefusesDeleted.check(self.expect_refusal(&current.version, "trial-back").await)
+        Property::RefusesDeleted.check(self.expect_no_revival(&current.version).await)
     }
 
     async fn call(&self, call: Call) -> Result<Option<Stored>, StoreError> {
@@ -217,13 +218,37 @@ impl<C: Client> Trial<'_, C> {
         }
     }
 
-    async fn expect_refusal(&self, version: &Version, text: &str) -> Result<(), Cause> {
-        let is_refused = self.is_refused(Call::Replace(version.clone(), text.to_owned())).await?;
-        // The refusal may be that of a repetition, after the first attempt was applied.
-        match is_refused && self.call(Call::Read).await?.is_none_or(|it| it.text != text) {
-            true => Ok(()),
-            false => Err(Cause::IgnoresCondition),
+    /// Writes `text` on a condition that is false. The object must stay as it is: with the text `unchanged`, or missing.
+    async fn expect_refusal(
+        &self,
+        version: &Version,
+        unchanged: Option<&str>,
+        text: &str,
+    ) -> Result<(), Cause> {
+        if !self.is_refused(Call::Replace(version.clone(), text.to_owned())).await? {
+            return Err(Cause::IgnoresCondition);
         }
+        match self.call(Call::Read).await?.as_ref().map(|stored| stored.text.as_str()) {
+            found if found == unchanged => Ok(()),
+            // The refusal was that of a repetition, after the first attempt had been applied.
+            found if found == Some(text) => Err(Cause::IgnoresCondition),
+            // A late write of a race has changed the object, so the refusal proves nothing.
+            _ => Err(Cause::StaleRead),
+        }
+    }
+
+    /// Writes on the condition of the last version of the deleted object.
+    async fn expect_no_revival(&self, deleted: &Version) -> Result<(), Cause> {
+        let result = self.expect_refusal(deleted, None, "trial-back").await;
+        if result != Err(Cause::IgnoresCondition) {
+            return result;
+        }
+        // A bucket that answered 404 for a moment has only seemed to delete the object, and has rightly accepted that write. So
+        // the final verdict needs a second revival.
+        let revived = self.call(Call::Read).await?.ok_or(Cause::StaleRead)?;
+        self.delete().await?;
+        self.expect_refusal(&revived.version, None, "trial-back-again").await?;
+        Err(Cause::StaleRead)
     }
 
     async fn is_refused(&self, call: Call) -> Result<bool, StoreError> {
@@ -371,6 +396,32 @@ mod tests {
             let expected = (Property::RefusesDeleted, Cause::IgnoresCondition);
             assert_eq!(verdict(answer), Err(expected));
         }
+    }
+
+    #[test]
+    fn a_late_write_that_revives_the_object_first_does_not_let_the_store_pass() {
+        let answer = |memory: &Memory, _, name: &str, call| match call {
+            Call::Replace(..) if memory.execute(name, Call::Read)?.is_none() => {
+                overwrite(memory, name, text_of(0, "late"))?;
+                Err(StoreError::Conflict)
+            }
+            call => memory.execute(name, call),
+        };
+        assert_eq!(verdict(answer), Err((Property::RefusesDeleted, Cause::StaleRead)));
+    }
+
+    #[test]
+    fn a_bucket_that_is_missing_during_the_deletion_gets_no_final_verdict() {
+        let missed_count = Mutex::new(0);
+        let answer = |memory: &Memory, _, name: &str, call| {
+            let mut missed_count = missed_count.lock();
+            if matches!((*missed_count, &call), (0, Call::Delete) | (1, Call::Read)) {
+                *missed_count += 1;
+                return Ok(None);
+            }
+            memory.execute(name, call)
+        };
+        assert_eq!(verdict(answer), Err((Property::RefusesDeleted, Cause::StaleRead)));
     }
 
     const RIVAL: MemberId = MemberId(2);
