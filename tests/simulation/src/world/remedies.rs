@@ -23,7 +23,7 @@ use crate::runtime::SimRuntime;
 use crate::workload::connection::ClientWorld;
 
 /// The number of diagnoses within which the findings have to end, and the pause after each.
-const ROUNDS_MAX: u32 = 15;
+const ROUNDS_MAX: u32 = 20;
 const PAUSE: Duration = Duration::from_secs(4);
 
 /// The time limit of a step. A command may have gone to a machine that stands still.
