@@ -26,6 +26,8 @@ const FAULT_ECHO: Duration = Duration::from_secs(30);
 pub(super) struct Tolerance {
     /// The last configuration of the newest leader.
     last: Option<Configuration>,
+    /// True if the members are observed. They are not in a script, or in the world of a copy, so no removal can be judged there.
+    knows_faults: bool,
     /// The last time at which each member had a fault.
     faulty_at: BTreeMap<MemberId, u64>,
 }
@@ -62,6 +64,7 @@ impl World {
         let now = self.now();
         let faulty = self.faulty_members().into_iter().map(MemberId);
         let mut state = self.state();
+        state.tolerance.knows_faults = true;
         let removed = state.logs.removed.clone();
         state
             .tolerance
@@ -71,9 +74,8 @@ impl World {
 
     /// Judges the step that a leader has taken since it was last looked at, if any.
     pub(super) fn check_tolerance(&self, id: MachineId) {
-        // In the world of a copy, nobody looks for the faults of the members.
-        let is_copy = self.state().split_at.is_some();
-        let Some(leader) = self.member(id).filter(|_| !is_copy) else { return };
+        let knows_faults = self.state().tolerance.knows_faults;
+        let Some(leader) = self.member(id).filter(|_| knows_faults) else { return };
         let Some(after) = Configuration::of(id, &leader) else { return };
         let Some(before) = self.state().tolerance.last.replace(after.clone()) else { return };
         let changed: Vec<_> = before.voters.symmetric_difference(&after.voters).copied().collect();
