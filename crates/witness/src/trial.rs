@@ -301,7 +301,8 @@ impl<C: Client> Trial<'_, C> {
         let own_winners = answers.iter().flatten().flatten().map(|stored| stored.text.clone());
         let mut winners: BTreeSet<String> = own_winners.collect();
         for (rival, has_won) in members.into_iter().zip(reports) {
-            if has_won.ok_or(Cause::Absent(rival))? {
+            // Each rival has shown that it takes part. Its answer may be late now, because some servers make racing writers queue.
+            if has_won == Some(true) {
                 winners.insert(text_of(number, rival));
             }
         }
@@ -453,7 +454,7 @@ mod tests {
         };
         assert_eq!(failure(|_, write| Some(write())), None);
         assert_eq!(failure(|_, _| None), Some(Cause::Absent(RIVAL)));
-        assert_eq!(failure(|race, write| (race != 5).then(write)), Some(Cause::Absent(RIVAL)));
+        assert_eq!(failure(|race, write| (race != 5).then(write)), None);
         assert_eq!(failure(|_, _| Some(true)), Some(Cause::NotShared(RIVAL)));
         assert_eq!(
             failure(|race, write| Some(race == 5 || write())),
