@@ -45,21 +45,22 @@ pub struct LeaseClock {
     paused: Duration,
     /// The moment up to which all keep-alives have been answered.
     confirmed: Moment,
-    /// The time of the last successful barrier, by [`Moment::awake`].
-    barrier_at: Duration,
+    /// The time by which the next barrier has to succeed, by [`Moment::awake`]. A later one ends an outage.
+    barrier_deadline: Duration,
     /// The highest [`Moment::elapsed`] so far, in case that clock steps back.
     latest: Duration,
 }
 
 impl LeaseClock {
-    /// Sets the longest time between two successful barriers that is no outage.
+    /// Sets the longest time between two successful barriers that is no outage. The limit counts from the next barrier on, because
+    /// the keep-alives that have failed so far were given up under the old limit.
     pub fn set_outage_limit(&mut self, limit: Duration) {
         self.outage_limit = limit;
     }
 
     /// Confirms the time up to `now` without a barrier. Allowed only while no lease has a deadline.
     pub fn restart(&mut self, now: Moment) {
-        self.barrier_at = now.awake;
+        self.barrier_deadline = now.awake + self.outage_limit;
         self.confirm(now);
     }
 
@@ -71,7 +72,7 @@ impl LeaseClock {
             self.paused += now.awake.saturating_sub(self.confirmed.awake).min(running);
             self.confirm(now);
         }
-        self.barrier_at = self.barrier_at.max(now.awake);
+        self.barrier_deadline = now.awake + self.outage_limit;
         ends_outage
     }
 
@@ -100,7 +101,7 @@ impl LeaseClock {
 
     /// The time by which the wait for a barrier has exceeded the limit.
     fn overdue(&self, now: Moment) -> Duration {
-        now.awake.saturating_sub(self.barrier_at + self.outage_limit)
+        now.awake.saturating_sub(self.barrier_deadline)
     }
 
     fn advance(&mut self, moment: Moment) -> Duration {

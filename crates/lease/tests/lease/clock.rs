@@ -43,6 +43,16 @@ fn an_outage_counts_from_the_last_confirmation() {
     assert_eq!(times_in_ms(&mut clock, at(30_700)), [10_700, 10_600]);
 }
 
+/// A link becomes slow, so all barriers time out. They succeed again once the leader has measured the longer round trip.
+#[test]
+fn an_outage_stays_one_if_its_limit_is_raised_meanwhile() {
+    let mut clock = clock();
+    clock.set_outage_limit(Duration::from_secs(5));
+    assert!(clock.record_barrier(at(14_000)));
+    assert_eq!(times_in_ms(&mut clock, at(14_000)), [10_000, 10_000]);
+    assert!(!clock.record_barrier(at(18_000)), "the new limit counts from here on");
+}
+
 #[test]
 fn a_suspension_counts_towards_ttls_even_within_an_outage() {
     let suspended = Duration::from_secs(100);
