@@ -31,6 +31,10 @@ const RACING_TIME: Duration = Duration::from_secs(2);
 /// The pause after a race that was slow, perhaps for a rate limit. Within that limit, the rivals' writes would all be turned away.
 const RATE_LIMIT_PAUSE: Duration = Duration::from_millis(1_100);
 
+/// The time for which a member waits for an answer in a trial. It is long, since an answer that is not awaited could hide a second winner. Some servers
+/// make racing writers queue: SeaweedFS lets a loser wait for 2 s.
+pub const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
+
 /// The number of writers of this process in a race.
 const WRITERS: usize = 3;
 
@@ -301,8 +305,7 @@ impl<C: Client> Trial<'_, C> {
         let own_winners = answers.iter().flatten().flatten().map(|stored| stored.text.clone());
         let mut winners: BTreeSet<String> = own_winners.collect();
         for (rival, has_won) in members.into_iter().zip(reports) {
-            // Each rival has shown that it takes part. Its answer may be late now, because some servers make racing writers queue.
-            if has_won == Some(true) {
+            if has_won.ok_or(Cause::Absent(rival))? {
                 winners.insert(text_of(number, rival));
             }
         }
@@ -454,7 +457,7 @@ mod tests {
         };
         assert_eq!(failure(|_, write| Some(write())), None);
         assert_eq!(failure(|_, _| None), Some(Cause::Absent(RIVAL)));
-        assert_eq!(failure(|race, write| (race != 5).then(write)), None);
+        assert_eq!(failure(|race, write| (race != 5).then(write)), Some(Cause::Absent(RIVAL)));
         assert_eq!(failure(|_, _| Some(true)), Some(Cause::NotShared(RIVAL)));
         assert_eq!(
             failure(|race, write| Some(race == 5 || write())),

@@ -38,6 +38,8 @@ pub enum Trouble {
     ReadOnly,
     /// Each direction takes up to this much longer.
     Slow(Duration),
+    /// The answer to a write that is refused takes this much longer, as in a server that makes racing writers queue.
+    RefusesLate(Duration),
     /// Half of the answers are lost. The client then fails, hangs, or repeats the request.
     LosesAnswers,
     /// A write fails, and is applied up to this much later.
@@ -223,6 +225,11 @@ impl Location {
             _ => self.0.lock().apply(by, &name, call.clone()),
         };
         let applied = (trouble != Some(Trouble::Cut)).then(apply);
+        if let (Some(Trouble::RefusesLate(time)), Some(Err(StoreError::Conflict))) =
+            (trouble, &applied)
+        {
+            SimRuntime::sleep(time).await;
+        }
         SimRuntime::sleep(up_to(delay_max)).await;
         let answer = match (trouble, scheduler::random() % 6) {
             (Some(Trouble::Cut), 0..3) | (Some(Trouble::LosesAnswers), 0) => Some(failure()),

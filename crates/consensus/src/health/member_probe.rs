@@ -28,12 +28,21 @@ impl<E: Environment> Health<E> {
         asked: MemberId,
         request: peer::ProbeRequest,
     ) -> Option<peer::ProbeReply> {
+        self.send_probe_within(asked, request, self.raft.reply_time_max(asked)).await
+    }
+
+    /// Sends a probe whose answer may take `time_limit`.
+    pub(crate) async fn send_probe_within(
+        &self,
+        asked: MemberId,
+        request: peer::ProbeRequest,
+        time_limit: Duration,
+    ) -> Option<peer::ProbeReply> {
         debug_assert!(!self.raft.is_me(asked), "member {asked} probes itself");
         let peer = self.peers.get(asked);
         let question =
             Body::ProbeRequest(peer::ProbeRequest { level: CLUSTER_VERSION_MAX, ..request });
-        let asking =
-            peer.control.call_within::<E::Runtime>(question, self.raft.reply_time_max(asked));
+        let asking = peer.control.call_within::<E::Runtime>(question, time_limit);
         let reply = match Box::pin(asking).await {
             Ok(Body::ProbeReply(reply)) => Some(reply),
             Ok(_) | Err(_) => None,

@@ -79,6 +79,20 @@ fn a_bucket_that_accepts_one_write_a_second_gets_its_vote_and_allows_failovers()
 }
 
 #[test]
+fn a_bucket_that_lets_the_losers_of_a_race_wait_gets_its_vote() {
+    simulate(|| async {
+        let cluster = Cluster::start(Plan { has_witness: true, ..Plan::members(4) }).await;
+        for id in cluster.ids() {
+            cluster.network.disturb_location(id, Trouble::RefusesLate(5 * ELECTION_TIMEOUT));
+        }
+        cluster.announce_all().await;
+        sleep(CHECKS).await;
+        assert!(cluster.nodes.iter().all(|node| !node.member.lacks_witness()));
+        cluster.stop().await;
+    });
+}
+
+#[test]
 fn a_witness_outlasts_an_unmounted_share() {
     simulate_with(2, async |mut cluster, leader, follower| {
         let location = cluster.network.location();

@@ -34,7 +34,7 @@ impl<E: Environment> WitnessTasks<E> {
         let witness = &self.raft.witness;
         let rivals = Voters { tasks: self, trial_id: WitnessId(random::<E::Runtime>()) };
         let name = witness.trial_name(rivals.trial_id);
-        let result = trial::run(&witness.location::<E::Runtime>(), &name, &rivals).await;
+        let result = trial::run(&witness.trial_location::<E::Runtime>(), &name, &rivals).await;
         let Err(fault) = result.map_err(Fault::from) else { return Ok(()) };
         if matches!(fault, Fault::IgnoresConditions(_)) {
             witness.knowledge.lock().ban = Some(fault.clone());
@@ -143,6 +143,7 @@ impl<E: Environment> Rivals for Voters<'_, E> {
             trial_write: Some(TrialWrite { id: self.trial_id.0, race, tag, generation }),
             ..ProbeRequest::default()
         };
-        self.tasks.health.send_probe(rival, request).await?.has_won_race
+        let time_limit = self.tasks.raft.witness.trial_time_limit();
+        self.tasks.health.send_probe_within(rival, request, time_limit).await?.has_won_race
     }
 }

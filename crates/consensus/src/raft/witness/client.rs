@@ -9,15 +9,31 @@ use super::Witness;
 use super::knowledge::Fault;
 use crate::environment::Runtime;
 
-/// The time limit of one call, in election timeouts.
+/// The time limit of one call on a record, in election timeouts.
 const CALL_ELECTIONS_MAX: u32 = 2;
 
 /// The location on the runtime `R`.
-pub(crate) struct Location<'a, R>(&'a Witness, PhantomData<fn() -> R>);
+pub(crate) struct Location<'a, R> {
+    witness: &'a Witness,
+    /// The time limit of one call.
+    time_limit: Duration,
+    runtime: PhantomData<fn() -> R>,
+}
 
 impl Witness {
     pub(crate) fn location<R: Runtime>(&self) -> Location<'_, R> {
-        Location(self, PhantomData)
+        let time_limit = CALL_ELECTIONS_MAX * self.election_timeout;
+        Location { witness: self, time_limit, runtime: PhantomData }
+    }
+
+    /// The location with the longer time limit of a trial.
+    pub(crate) fn trial_location<R: Runtime>(&self) -> Location<'_, R> {
+        Location { time_limit: self.trial_time_limit(), ..self.location() }
+    }
+
+    /// The time for which the leader of a trial waits for one answer, of the location or of another voter.
+    pub(crate) fn trial_time_limit(&self) -> Duration {
+        trial::ANSWER_TIME_MAX.max(CALL_ELECTIONS_MAX * self.election_timeout)
     }
 
     /// The name of the record with this id.
@@ -38,18 +54,17 @@ impl Witness {
         version: Version,
     ) -> bool {
         let call = Call::Replace(version, trial::text_of(race, self.me));
-        self.location::<R>().call_once(&self.trial_name(id), call).await.is_ok()
+        self.trial_location::<R>().call_once(&self.trial_name(id), call).await.is_ok()
     }
 }
 
 impl<R: Runtime> Client for Location<'_, R> {
     async fn call_once(&self, name: &str, call: Call) -> Answer {
-        let witness = self.0;
+        let Location { witness, time_limit, .. } = *self;
         let no_location = || StoreError::Failed(Fault::NoLocation.to_string());
         let store = &witness.settings.as_ref().ok_or_else(no_location)?.store;
         witness.knowledge.lock().request_count += 1;
         let sent_at = self.now();
-        let time_limit = CALL_ELECTIONS_MAX * witness.election_timeout;
         let timed_out = |_| StoreError::Failed(format!("no answer within {time_limit:?}"));
         let is_write = matches!(call, Call::Replace(..));
         let answer =
@@ -64,7 +79,7 @@ impl<R: Runtime> Client for Location<'_, R> {
     }
 
     fn now(&self) -> Duration {
-        self.0.clock.now()
+        self.witness.clock.now()
     }
 
     async fn sleep(&self, time: Duration) {
