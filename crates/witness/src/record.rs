@@ -32,7 +32,7 @@ pub struct Record {
     pub vote: Vote,
     /// True if the member of `vote` is the holder.
     pub is_held: bool,
-    /// A committed entry that every candidate must have. Unless the witness is held, it has acknowledged no later one.
+    /// The position that the log of every candidate must reach. Unless the witness is held, it covers every commit that rests on the witness.
     pub last: Position,
 }
 

@@ -29,6 +29,11 @@ pub enum Request {
         /// An entry of its term that is on a quorum of members. It has acknowledged no later one for the witness.
         last: Position,
     },
+    /// A holder that cannot win an election ends its hold. It must be unable to lead in the term of its request, or in an earlier one.
+    Resign {
+        /// The end of its log, which includes every committed entry that it has acknowledged for the witness.
+        last: Position,
+    },
     /// A member proves that it can write the record. Only the counter changes.
     Touch,
 }
@@ -70,7 +75,12 @@ impl Record {
                 assert_eq!(last.term, by.term, "a release by {by:?} rests on {last}");
                 led(false, last)?
             }
-            Request::Touch => *self,
+            // A later hold has a later term, so it refuses a resignation that arrives late.
+            Request::Resign { last } if self.is_held => {
+                self.check_candidate(by, last)?;
+                Record { is_held: false, last, ..*self }
+            }
+            Request::Resign { .. } | Request::Touch => *self,
         };
         Ok(Record { counter: self.counter + 1, ..next })
     }
@@ -150,6 +160,15 @@ mod tests {
         assert_eq!(holder_after(true, (A, 5), vote(50)), Err(Refusal::OlderCopy(5)));
         let refresh = Request::Refresh { last: LAST };
         assert_eq!(holder_after(true, (A, 5), refresh), Err(Refusal::Outvoted(VOTE)));
+    }
+
+    #[test]
+    fn a_holder_resigns_only_if_it_would_get_the_vote_itself() {
+        let resign = |index| Request::Resign { last: Position::new(5, index) };
+        assert_eq!(holder_after(true, (A, 6), resign(51)), Ok(None));
+        assert_eq!(holder_after(true, (B, 6), resign(51)), Err(Refusal::Held(A)));
+        assert_eq!(holder_after(true, (A, 6), resign(49)), Err(Refusal::Behind(LAST)));
+        assert_eq!(holder_after(true, (A, 4), resign(51)), Err(Refusal::OlderCopy(5)));
     }
 
     #[test]

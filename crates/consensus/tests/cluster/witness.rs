@@ -8,7 +8,7 @@ use kvorum_consensus::Settings;
 use kvorum_disk::OpKind;
 use kvorum_simulation::location::Trouble;
 use kvorum_types::MemberId;
-use kvorum_witness::{Call, Vote};
+use kvorum_witness::{Call, Record, Vote, WitnessId};
 
 use crate::harness::{
     Cluster, Gate, Node, Plan, STRICT, add, block_until, eventually, files, put, remove, simulate,
@@ -48,6 +48,22 @@ pub async fn assert_waits(node: &Node, reason: &str) {
     eventually(reason, || node.member.doubt().is_some_and(|doubt| doubt.contains(reason))).await;
     let read = timeout(ELECTIONS, node.member.read_barrier()).await;
     assert!(!matches!(read, Ok(Ok(()))), "{} serves a read", node.id);
+}
+
+/// Changes the record from the machine of `writer`, without the knowledge of any member. Returns the new record.
+async fn change_record(
+    cluster: &Cluster,
+    writer: MemberId,
+    change: impl FnOnce(&mut Record),
+) -> (WitnessId, Record) {
+    let location = cluster.network.location();
+    let store = location.store_of(cluster.network.machine_of(writer));
+    let (id, mut record) = location.records()[0];
+    let name = id.name(cluster.node(writer).member.status().cluster);
+    let stored = store.call(&name, Call::Read).await.unwrap().unwrap();
+    change(&mut record);
+    store.call(&name, Call::Replace(stored.version, record.encode())).await.unwrap();
+    (id, record)
 }
 
 async fn outgrow_log(node: &Node) {
@@ -256,16 +272,13 @@ fn a_holder_that_stops_leaves_the_witness_to_a_peer_that_lacks_nothing() {
 #[test]
 fn a_witness_that_is_ahead_of_two_reverted_disks_is_replaced() {
     simulate_with(2, async |mut cluster, leader, follower| {
-        let location = cluster.network.location();
-        let store = location.store_of(cluster.network.machine_of(leader));
         sleep(ELECTIONS).await;
         // Before the revert, the other member led the same term, and wrote many more entries.
-        let (id, mut record) = location.records()[0];
-        let name = id.name(cluster.node(leader).member.status().cluster);
-        let stored = store.call(&name, Call::Read).await.unwrap().unwrap();
-        record.vote.member = follower;
-        record.last.index += 1_000;
-        store.call(&name, Call::Replace(stored.version, record.encode())).await.unwrap();
+        let (id, _) = change_record(&cluster, leader, |record| {
+            record.vote.member = follower;
+            record.last.index += 1_000;
+        })
+        .await;
         sleep(Duration::from_secs(30)).await;
         wait_for_new_witness(&cluster, id.0).await;
         cluster.take(leader).kill().await;
@@ -289,6 +302,34 @@ fn four_voters_make_under_500_requests_an_hour_and_survive_the_loss_of_two() {
         cluster.take(leader).kill().await;
         cluster.take(follower).kill().await;
         cluster.all_serve().await;
+        cluster
+    });
+}
+
+#[test]
+fn a_holder_that_is_behind_its_last_follower_lets_that_follower_lead() {
+    simulate_with(4, async |mut cluster, holder, follower| {
+        for id in cluster.ids().into_iter().filter(|id| ![holder, follower].contains(id)) {
+            cluster.take(id).kill().await;
+        }
+        cluster.node(holder).put("key", "acknowledged").await.unwrap();
+        let last_index = cluster.node(follower).member.status().last_index;
+        let gate = Gate::before(&cluster.node(holder).disk, files::is_log_sync);
+        let _waiting = cluster.node(holder).begin_put("only on the follower").await;
+        let is_ahead = || cluster.node(follower).member.status().last_index > last_index;
+        eventually("the follower is ahead", is_ahead).await;
+        // The power fails now. The member can stop only through the open gate, so nobody may hear of its last sync.
+        let disk = cluster.node(holder).disk.fork();
+        disk.power_loss_taking_all();
+        cluster.network.isolate(holder, &[follower]);
+        gate.open();
+        cluster.take(holder).kill().await;
+        cluster.network.reset(holder, follower);
+        cluster.network.heal();
+        cluster.restart(holder, disk).await;
+        cluster.all_serve().await;
+        assert_eq!(cluster.leader().await, follower);
+        assert_eq!(cluster.node(holder).get("key").await.as_deref(), Some("acknowledged"));
         cluster
     });
 }
@@ -416,18 +457,15 @@ fn a_leader_goes_on_if_the_target_of_its_transfer_is_lost() {
 #[test]
 fn a_leader_whose_copy_has_got_the_vote_goes_on_once_its_peer_is_back() {
     simulate_with(2, async |cluster, leader, follower| {
-        let location = cluster.network.location();
-        let store = location.store_of(cluster.network.machine_of(leader));
         sleep(ELECTIONS).await;
-        let (id, mut record) = location.records()[0];
-        let name = id.name(cluster.node(leader).member.status().cluster);
-        let stored = store.call(&name, Call::Read).await.unwrap().unwrap();
-        record.vote = Vote { term: record.vote.term + 1, member: leader, run_id: 1 };
-        store.call(&name, Call::Replace(stored.version, record.encode())).await.unwrap();
+        let changed = change_record(&cluster, leader, |record| {
+            record.vote = Vote { term: record.vote.term + 1, member: leader, run_id: 1 };
+        })
+        .await;
         cluster.network.disturb_location(follower, Trouble::Cut);
         cluster.network.isolate(leader, &[follower]);
         sleep(ELECTIONS).await;
-        assert_eq!(location.records(), [(id, record)]);
+        assert_eq!(cluster.network.location().records(), [changed]);
         cluster.network.heal();
         sleep(ELECTIONS).await;
         cluster.all_serve().await;

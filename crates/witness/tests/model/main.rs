@@ -50,6 +50,8 @@ enum Bug {
     TrustsRead,
     ReleasesWhileAcknowledging,
     ReleasesEarlierPosition,
+    ResignsWhileLeading,
+    ResignsEarlierPosition,
 }
 
 const TWO: Cluster = Cluster {
@@ -113,9 +115,14 @@ fn four_voters_are_safe() {
 #[test]
 fn each_neglected_duty_loses_a_write_or_serves_a_stale_read() {
     use Bug::*;
-    for bug in
-        [AcknowledgesUnsynced, TrustsRead, ReleasesWhileAcknowledging, ReleasesEarlierPosition]
-    {
+    for bug in [
+        AcknowledgesUnsynced,
+        TrustsRead,
+        ReleasesWhileAcknowledging,
+        ReleasesEarlierPosition,
+        ResignsWhileLeading,
+        ResignsEarlierPosition,
+    ] {
         let checker = Cluster { bug: Some(bug), ..TWO }.checker();
         let checker = checker.finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
         let is_broken = |property| checker.discovery(property).is_some();

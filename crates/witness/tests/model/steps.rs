@@ -19,6 +19,7 @@ pub(crate) enum Step {
     Hold,
     Acknowledge,
     Release,
+    Resign,
     ApplyWrite,
     ApplyDelayedWrite,
     ApplyOutdatedWrite,
@@ -29,7 +30,7 @@ pub(crate) enum Step {
 impl Step {
     pub(crate) fn all(voter_count: usize) -> impl Iterator<Item = Step> {
         use Step::*;
-        let own = [Stand, Append, Sync, Crash, AskWitness, Hold, Acknowledge, Release];
+        let own = [Stand, Append, Sync, Crash, AskWitness, Hold, Acknowledge, Release, Resign];
         let messages = (0..voter_count).flat_map(|to| [AskMember(to), Replicate(to)]);
         let of_store =
             [ApplyWrite, ApplyDelayedWrite, ApplyOutdatedWrite, DeleteRecord, ReceiveAnswer];
@@ -84,6 +85,7 @@ impl State {
                 leader.acknowledged = if is_early { log.len() } else { synced };
             }
             Step::Release => self.release(cluster, id)?,
+            Step::Resign => self.resign(cluster, id)?,
             Step::ApplyWrite => {
                 let record = member.in_flight.take()?;
                 member.awaited = member.awaited.map(|(request, _)| (request, true));
@@ -181,6 +183,16 @@ impl State {
         Some(())
     }
 
+    fn resign(&mut self, cluster: &Cluster, id: usize) -> Option<()> {
+        let Member { log, role, .. } = self.members[id];
+        let may_resign = role == Role::Follower || cluster.bug == Some(Bug::ResignsWhileLeading);
+        let last = match cluster.bug {
+            Some(Bug::ResignsEarlierPosition) => self.record.last,
+            _ => log.last(),
+        };
+        (may_resign && self.record.is_held).then(|| self.send(id, Request::Resign { last }))?
+    }
+
     fn vote(&self, id: usize) -> Vote {
         Vote { term: self.members[id].term.into(), member: MemberId(id as u64), run_id: 0 }
     }
@@ -217,7 +229,7 @@ impl State {
             Request::Vote { .. } => self.count_vote(id, true)?,
             Request::Hold { .. } => member.leader()?.is_holder = true,
             Request::Release { .. } => member.leader()?.is_holder = false,
-            Request::Refresh { .. } | Request::Touch => {}
+            Request::Refresh { .. } | Request::Resign { .. } | Request::Touch => {}
         }
         Some(())
     }

@@ -267,7 +267,7 @@ impl<E: Environment> WitnessTasks<E> {
         *self.lost.lock() = is_lost.then_some(history.tenure.witness);
     }
 
-    /// A leader has every committed entry. If the record demands a later one, the record is from a history that the cluster has lost,
+    /// A leader's log ends later than that of any earlier leader. If the record demands a later entry, the record is from a history that the cluster has lost,
     /// and would give no member its vote.
     fn check_demanded_entry(&self) -> Result<(), WitnessError> {
         let log_end = self.raft.log_end().unwrap_or_default();
@@ -298,7 +298,8 @@ impl<E: Environment> WitnessTasks<E> {
         }
     }
 
-    async fn step_down(&self, term: u64, candidate: MemberId) {
+    /// Gives this member's vote in `term` to `candidate`, which ends any leadership or candidacy of its own.
+    pub(super) async fn step_down(&self, term: u64, candidate: MemberId) {
         // The reply goes nowhere, so it grants nothing: a request of that candidate is still judged by its own log.
         let request = VoteRequest {
             vote: Vote::new(term, candidate.0),

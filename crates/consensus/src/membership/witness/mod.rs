@@ -3,6 +3,7 @@
 //! | module | runs on | does |
 //! |---|---|---|
 //! | `holding` | the leader | holds and releases the witness, and finds out that its record is lost |
+//! | `resignation` | a holder that does not lead | gives the witness up, if it cannot win an election |
 //! | `enrolment` | the leader | creates a record, and proves that all voters share it |
 //! | `approval` | the leader | proves that the location honours conditions, and writes the marker |
 //! | `checks` | every member | writes the record now and then, and tells the operator of faults |
@@ -15,6 +16,7 @@ mod checks;
 mod enrolment;
 mod holding;
 mod pace;
+mod resignation;
 mod retry;
 
 use std::sync::Arc;
@@ -48,6 +50,7 @@ impl<E: Environment> WitnessTasks<E> {
         let Some(settings) = &self.raft.settings.witness else { return };
         self.update_facts();
         self.raft.spawn(self.clone().run_holds(settings.check_interval));
+        self.raft.spawn(self.clone().run_resignations());
         self.raft.spawn(self.clone().run_enrolment(settings.check_interval));
         self.raft.spawn(self.clone().run_late_approvals(settings.check_interval));
         self.raft.spawn(self.clone().run_checks(settings.check_interval));
