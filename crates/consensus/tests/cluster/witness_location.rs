@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kvorum_simulation::location::Trouble;
 use kvorum_simulation::switches::LocationKind;
-use kvorum_witness::{Call, marker};
+use kvorum_witness::{Call, WitnessId, marker};
 
 use crate::harness::{Cluster, Node, Plan, eventually, now, simulate, sleep};
 use crate::witness::{
@@ -158,6 +158,59 @@ fn a_survivor_continues_within_three_election_timeouts_after_its_bucket_accepts_
         let member = cluster.node(follower).member.clone();
         eventually("a hold", || member.witness().unwrap().is_acknowledging).await;
         assert!(now() <= deadline, "{:?} late", now() - deadline);
+        cluster
+    });
+}
+
+#[test]
+fn a_candidate_does_not_use_up_the_rate_limit_with_its_own_checks_and_earlier_votes() {
+    simulate(|| async {
+        let mut cluster = start_in(LocationKind::RateLimited).await;
+        for round in 0..30 {
+            wait_until_whole(&cluster).await;
+            let leader = cluster.leader().await;
+            let survivor = cluster.other_than(leader).member.clone();
+            cluster.network.disturb_location(cluster.other_than(leader).id, Trouble::ReadOnly);
+            let disk = cluster.take(leader).kill().await;
+            sleep((1 + round % 8) * ELECTIONS).await;
+            cluster.network.location().repair(|_, _| true);
+            // The vote and the hold take a second each, and a request that is already on its way may take another.
+            let deadline = now() + 3 * ELECTION_TIMEOUT + Duration::from_secs(3);
+            eventually("a hold", || survivor.witness().unwrap().is_acknowledging).await;
+            assert!(now() <= deadline, "{:?} late", now() - deadline);
+            cluster.restart(leader, disk).await;
+        }
+        cluster.stop().await;
+    });
+}
+
+/// The procedure removes the old witness, and then enrols a new one. Each request to the location is one step.
+#[test]
+fn a_retired_witness_is_replaced_although_the_leader_dies_at_any_step() {
+    simulate_with(2, async |mut cluster, _, _| {
+        let location = cluster.network.location();
+        for step in 1.. {
+            let old = wait_until_whole(&cluster).await;
+            location.put_back(WitnessId(old), 0);
+            let last_request = location.request_count() + step;
+            // A new leader checks the record at once.
+            cluster.change_leader().await;
+            let has_new =
+                |node: &Node| node.member.witness().is_some_and(|it| it.has_vote && it.id != old);
+            while location.request_count() < last_request && !cluster.nodes.iter().all(has_new) {
+                sleep(Duration::from_millis(2)).await;
+            }
+            let is_finished = cluster.nodes.iter().all(has_new);
+            let leader = cluster.leader().await;
+            let disk = cluster.take(leader).lose_power(step).await;
+            cluster.restart(leader, disk).await;
+            wait_for_new_witness(&cluster, old).await;
+            cluster.node(leader).put("step", &step.to_string()).await.unwrap();
+            if is_finished {
+                assert!(step > 20, "the procedure has only {step} steps");
+                break;
+            }
+        }
         cluster
     });
 }
