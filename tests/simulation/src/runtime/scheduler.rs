@@ -177,6 +177,11 @@ pub(super) fn shown_here() -> u64 {
     with(|world| world.groups.get(world.here).shows(world.now))
 }
 
+/// The group of the running task.
+pub(super) fn here() -> GroupId {
+    with(|world| world.here)
+}
+
 pub(super) fn spawn(task: BoxFuture<'static, ()>) {
     with(|world| world.add(world.here, task));
 }

@@ -9,15 +9,19 @@ use std::time::Duration;
 
 use openraft_rt::Instant;
 
+use super::GroupId;
 use super::scheduler;
 
 /// A time on a group's clock, in nanoseconds.
+///
+/// It remembers the group, because a simulated client calls into a member from a task of its own. A time that the member has
+/// taken must then still be measured on the member's clock.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub struct SimInstant(pub u64);
+pub struct SimInstant(pub u64, GroupId);
 
 /// The time on the clock of the running task's group.
 pub(super) fn now_here() -> SimInstant {
-    SimInstant(scheduler::shown_here())
+    SimInstant(scheduler::shown_here(), scheduler::here())
 }
 
 fn nanos(duration: Duration) -> u64 {
@@ -28,13 +32,17 @@ impl Instant for SimInstant {
     fn now() -> SimInstant {
         now_here()
     }
+
+    fn elapsed(&self) -> Duration {
+        scheduler::shown(self.1).saturating_sub(Duration::from_nanos(self.0))
+    }
 }
 
 impl Add<Duration> for SimInstant {
     type Output = SimInstant;
 
     fn add(self, duration: Duration) -> SimInstant {
-        SimInstant(self.0.saturating_add(nanos(duration)))
+        SimInstant(self.0.saturating_add(nanos(duration)), self.1)
     }
 }
 
@@ -48,7 +56,7 @@ impl Sub<Duration> for SimInstant {
     type Output = SimInstant;
 
     fn sub(self, duration: Duration) -> SimInstant {
-        SimInstant(self.0.saturating_sub(nanos(duration)))
+        SimInstant(self.0.saturating_sub(nanos(duration)), self.1)
     }
 }
 
@@ -85,7 +93,7 @@ impl Future for Sleep {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
-        if now_here() >= self.deadline {
+        if now_here().0 >= self.deadline.0 {
             return Poll::Ready(());
         }
         let before = self.timer.take();
@@ -134,5 +142,33 @@ impl<F: Future> Future for Timeout<F> {
             return Poll::Ready(Ok(output));
         }
         Pin::new(&mut self.sleep).poll(context).map(|()| Err(Elapsed))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+    use openraft_rt::AsyncRuntime;
+    use tokio::sync::oneshot;
+
+    use super::*;
+    use crate::runtime::{Scheduler, SimRuntime};
+
+    #[test]
+    fn a_client_that_calls_into_a_member_measures_on_the_members_clock() {
+        let running = async {
+            SimRuntime::sleep(Duration::from_secs(20)).await;
+            let member = scheduler::new_group();
+            scheduler::set_clock(member, Duration::ZERO, 1_000);
+            let (start_tx, start_rx) = oneshot::channel();
+            scheduler::spawn_in(
+                member,
+                async { start_tx.send(SimInstant::now()).unwrap() }.boxed(),
+            );
+            let start = start_rx.await.unwrap();
+            SimRuntime::sleep(Duration::from_millis(1_500)).await;
+            start.elapsed().as_secs()
+        };
+        assert_eq!(Scheduler::new(1).run(running), Ok(1));
     }
 }

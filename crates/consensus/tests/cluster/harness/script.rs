@@ -18,7 +18,7 @@ use kvorum_simulation::logs;
 use kvorum_simulation::runtime::{
     Elapsed, JoinHandle, Scheduler, SimInstant, SimRuntime, Timeout, scheduler,
 };
-use openraft_rt::AsyncRuntime;
+use openraft_rt::{AsyncRuntime, Instant};
 use tokio::sync::watch;
 
 /// The simulated time limit for every wait in a test.
@@ -128,7 +128,7 @@ pub async fn pause() {
 }
 
 pub async fn timeout<F: Future>(time: Duration, future: F) -> Result<F::Output, Elapsed> {
-    Timeout::new(SimInstant(scheduler::now()) + time, future).await
+    Timeout::new(SimInstant::now() + time, future).await
 }
 
 pub fn spawn<T: Send + 'static>(task: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
