@@ -7,6 +7,8 @@ use kvorum_types::{MemberId, Position};
 use kvorum_witness::trial::{self, Cause, Property};
 use kvorum_witness::{Record, Refusal, StoreError, Version, WitnessId};
 
+use super::vote_backoff::VoteBackoff;
+
 /// The reason why this member cannot use the witness.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub(crate) enum Fault {
@@ -110,15 +112,11 @@ pub(crate) struct Knowledge {
     pub(crate) ban: Option<Fault>,
     /// True if the last answer took over half an election timeout, after which a candidate may begin its next election.
     pub(crate) is_slow: bool,
-    /// The votes that were written since the last write that was answered in time, and the term of the last one.
-    pub(super) unanswered_votes: u32,
-    pub(super) counted_term: u64,
+    pub(super) vote_backoff: VoteBackoff,
     /// The time at which this member has last asked for the vote.
     pub(super) vote_asked_at: Option<Duration>,
     /// The failure of the last attempt to replace an object, if it has failed.
     pub(super) failed_write: Option<StoreError>,
-    /// The time before which this member asks for no further vote.
-    pub(super) next_vote_at: Duration,
     pub(crate) request_count: u64,
 }
 

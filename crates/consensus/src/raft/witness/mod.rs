@@ -7,6 +7,7 @@ mod client;
 mod hold;
 mod knowledge;
 mod requests;
+mod vote_backoff;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -85,7 +86,7 @@ impl Witness {
 
     /// True while this member asks for no vote, because its last ones were written and not answered in time.
     pub(crate) fn pauses_votes(&self) -> bool {
-        self.clock.now() < self.knowledge.lock().next_vote_at
+        self.knowledge.lock().vote_backoff.is_paused(self.clock.now())
     }
 
     /// The member that answers for the witness, and so counts twice in a quorum.

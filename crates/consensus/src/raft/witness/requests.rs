@@ -15,12 +15,6 @@ use crate::environment::Runtime;
 /// The most writes for one request, if other members write at the same time.
 const WRITES_MAX: usize = 4;
 
-/// The number of unanswered votes after which a candidate pauses, and how often that pause doubles at most. A vote that is written
-/// but not answered in time still raises the term, so without a pause no other candidate might ever win. A vote that the location
-/// refuses does not count. The candidate checks the location during the pause, and a check that is answered in time ends it.
-const PROMPT_VOTES: u32 = 3;
-const DOUBLINGS_MAX: u32 = 6;
-
 /// The reason why a request has not changed the record, or is not known to have.
 #[derive(Debug)]
 pub(crate) enum WitnessError {
@@ -55,7 +49,7 @@ impl Witness {
             Ok(()) | Err(Fault::Excluded(_)) => {}
             Err(fault) => return Err(fault.into()),
         }
-        if self.clock.now() < self.knowledge.lock().next_vote_at {
+        if self.pauses_votes() {
             return Err(WitnessError::Backoff);
         }
         let asking = async {
@@ -178,17 +172,11 @@ impl Witness {
         Ok(read)
     }
 
-    /// Counts a vote of this run that the record has, once for each term.
+    /// Tells the backoff if the record has a vote of this run.
     fn count_vote(&self, knowledge: &mut Knowledge, record: &Record) {
         let term = record.vote.term;
-        if record.vote != self.vote(term) || term <= knowledge.counted_term {
-            return;
-        }
-        knowledge.counted_term = term;
-        knowledge.unanswered_votes += 1;
-        if let Some(doublings) = knowledge.unanswered_votes.checked_sub(PROMPT_VOTES) {
-            let pause = self.election_timeout * (1 << doublings.min(DOUBLINGS_MAX));
-            knowledge.next_vote_at = self.clock.now() + pause;
+        if record.vote == self.vote(term) {
+            knowledge.vote_backoff.count(term, self.clock.now(), self.election_timeout);
         }
     }
 
@@ -196,8 +184,7 @@ impl Witness {
         let mut knowledge = self.knowledge.lock();
         self.count_vote(&mut knowledge, &written.record);
         if !knowledge.is_slow {
-            knowledge.unanswered_votes = 0;
-            knowledge.next_vote_at = Duration::ZERO;
+            knowledge.vote_backoff.reset();
         }
         if knowledge.seen.id == id {
             knowledge.written_at = Some(written.at);
