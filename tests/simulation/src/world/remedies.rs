@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use kvorum_consensus::Reconfiguration;
 use kvorum_judges::doctor::Event;
-use kvorum_policy::doctor::{Step, Target, diagnose};
+use kvorum_policy::doctor::{Finding, Step, Target, diagnose};
 use kvorum_proto::entry::{CommandKind, Quota, QuotaChange, quota_change};
 use kvorum_proto::peer::Resource;
 use kvorum_types::MemberId;
@@ -55,6 +55,10 @@ impl World {
             if findings.iter().any(|finding| finding.kind == "cluster-split") {
                 self.end_split_brain();
             }
+            for member in self.destroyed_sides(&findings) {
+                let _ =
+                    SimRuntime::timeout(STEP_TIME_MAX, self.give_up(member, false).boxed()).await;
+            }
             for step in findings.iter().flat_map(|finding| &finding.remedy) {
                 let acting = self.carry_out(step, is_hasty).boxed();
                 // After a failure the finding comes again.
@@ -76,6 +80,17 @@ impl World {
                 (false, _) => self.resume_or_start(id),
             }
         }
+    }
+
+    /// The members that a split brain has left on a destroyed machine. The remedy for a split brain ends with their replacement.
+    fn destroyed_sides(&self, findings: &[Finding]) -> Vec<MemberId> {
+        let is_split = |name: &str| {
+            findings
+                .iter()
+                .any(|it| it.kind == "cluster-split" && it.member.as_deref() == Some(name))
+        };
+        let listed = self.roster().into_iter().filter(|it| is_split(&it.name));
+        listed.map(|it| it.id).filter(|id| self.machine_of(*id).is_none()).collect()
     }
 
     async fn carry_out(&self, step: &Step, is_hasty: bool) {
