@@ -22,6 +22,11 @@ pub trait Client: Sync {
     /// Waits for this long.
     fn sleep(&self, time: Duration) -> impl Future<Output = ()> + Send;
 
+    /// Makes a write that races with others. A client whose time limit is short has to wait longer for this answer.
+    fn race(&self, name: &str, call: Call) -> impl Future<Output = Answer> + Send {
+        self.call(name, call)
+    }
+
     /// Makes a call, and repeats it for [`RETRY_TIME_MAX`] while it fails.
     ///
     /// Stores signal a rate limit in many ways (429, 503, a closed connection), so every failure is repeated. That is safe, because

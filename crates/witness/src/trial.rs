@@ -31,7 +31,10 @@ const RACING_TIME: Duration = Duration::from_secs(2);
 /// The pause after a race that was slow, perhaps for a rate limit. Within that limit, the rivals' writes would all be turned away.
 const RATE_LIMIT_PAUSE: Duration = Duration::from_millis(1_100);
 
-/// The time for which a member waits for an answer in a trial. It is long, since an answer that is not awaited could hide a second winner. Some servers
+/// The number that stands for a race when a rival writes alone. No real race has it, so the text of that write is new.
+pub const NO_RACE: u32 = RACES_MAX;
+
+/// The time for which a member waits for an answer in a race. It is long, since an answer that is not awaited could hide a second winner. Some servers
 /// make racing writers queue: SeaweedFS lets a loser wait for 2 s.
 pub const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
 
@@ -272,10 +275,9 @@ impl<C: Client> Trial<'_, C> {
     ) -> Result<Stored, Cause> {
         let deadline = self.client.now() + RETRY_TIME_MAX;
         while self.client.now() < deadline {
-            // No race has this number, so the text is new.
-            rivals.write(rival, RACES_MAX, &before.version).await.ok_or(Cause::Absent(rival))?;
+            rivals.write(rival, NO_RACE, &before.version).await.ok_or(Cause::Absent(rival))?;
             match self.call(Call::Read).await? {
-                Some(stored) if stored.text == text_of(RACES_MAX, rival) => return Ok(stored),
+                Some(stored) if stored.text == text_of(NO_RACE, rival) => return Ok(stored),
                 _ => self.client.sleep(RETRY_PAUSE).await,
             }
         }
@@ -296,7 +298,7 @@ impl<C: Client> Trial<'_, C> {
             }
             let text = |writer| text_of(number, format_args!("own-{writer}"));
             let call = |writer| Call::Replace(before.version.clone(), text(writer));
-            join_all((0..WRITERS).map(|writer| self.call(call(writer)))).await
+            join_all((0..WRITERS).map(|writer| self.client.race(self.name, call(writer)))).await
         };
         let members = rivals.members();
         let rival_writes =

@@ -38,8 +38,10 @@ pub enum Trouble {
     ReadOnly,
     /// Each direction takes up to this much longer.
     Slow(Duration),
-    /// The answer to a write that is refused takes this much longer, as in a server that makes racing writers queue.
-    RefusesLate(Duration),
+    /// The answer to each write takes this much longer.
+    AnswersWritesLate(Duration),
+    /// The answer to a write that loses a race against another machine takes this much longer, as in a server where writers queue.
+    LetsLosersWait(Duration),
     /// Half of the answers are lost. The client then fails, hangs, or repeats the request.
     LosesAnswers,
     /// A write fails, and is applied up to this much later.
@@ -225,10 +227,16 @@ impl Location {
             _ => self.0.lock().apply(by, &name, call.clone()),
         };
         let applied = (trouble != Some(Trouble::Cut)).then(apply);
-        if let (Some(Trouble::RefusesLate(time)), Some(Err(StoreError::Conflict))) =
-            (trouble, &applied)
-        {
-            SimRuntime::sleep(time).await;
+        let has_lost = || {
+            applied == Some(Err(StoreError::Conflict))
+                && self.0.lock().last_writes.get(&name).is_some_and(|last| last.by != by)
+        };
+        match trouble {
+            Some(Trouble::AnswersWritesLate(time)) if call != Call::Read => {
+                SimRuntime::sleep(time).await
+            }
+            Some(Trouble::LetsLosersWait(time)) if has_lost() => SimRuntime::sleep(time).await,
+            _ => {}
         }
         SimRuntime::sleep(up_to(delay_max)).await;
         let answer = match (trouble, scheduler::random() % 6) {

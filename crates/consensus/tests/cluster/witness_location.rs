@@ -83,7 +83,7 @@ fn a_bucket_that_lets_the_losers_of_a_race_wait_gets_its_vote() {
     simulate(|| async {
         let cluster = Cluster::start(Plan { has_witness: true, ..Plan::members(4) }).await;
         for id in cluster.ids() {
-            cluster.network.disturb_location(id, Trouble::RefusesLate(5 * ELECTION_TIMEOUT));
+            cluster.network.disturb_location(id, Trouble::LetsLosersWait(5 * ELECTION_TIMEOUT));
         }
         cluster.announce_all().await;
         sleep(CHECKS).await;
@@ -142,6 +142,36 @@ fn a_new_url_costs_the_witness_its_vote_only_once_all_voters_share_that_location
         wait_for_new_witness(&cluster, old.0).await;
         cluster
     });
+}
+
+#[test]
+fn a_new_url_that_is_unsafe_or_too_slow_does_not_cost_the_witness_its_vote() {
+    let slow = Trouble::AnswersWritesLate(ELECTION_TIMEOUT * 2 / 3);
+    for (kind, trouble) in
+        [(LocationKind::IgnoresConditions, None), (LocationKind::Bucket, Some(slow))]
+    {
+        simulate(move || async move {
+            let mut cluster = start_in(LocationKind::Folder).await;
+            let old = wait_until_whole(&cluster).await;
+            sleep(ELECTIONS).await;
+            let mut disks = Vec::new();
+            for id in cluster.ids() {
+                disks.push((id, cluster.take(id).kill().await));
+            }
+            // A request that is still on its way must reach the old location.
+            sleep(ELECTIONS).await;
+            cluster.network.location().set_kind(kind);
+            cluster.plan.witness_url = "s3://new";
+            for (id, disk) in disks {
+                cluster.restart(id, disk).await;
+                trouble.inspect(|trouble| cluster.network.disturb_location(id, *trouble));
+            }
+            sleep(CHECKS).await;
+            let mut states = cluster.nodes.iter().map(|node| node.member.witness().unwrap());
+            assert!(states.all(|state| state.has_vote && state.id == old), "{kind:?}");
+            cluster.stop().await;
+        });
+    }
 }
 
 #[test]

@@ -34,12 +34,28 @@ impl<E: Environment> WitnessTasks<E> {
         let witness = &self.raft.witness;
         let rivals = Voters { tasks: self, trial_id: WitnessId(random::<E::Runtime>()) };
         let name = witness.trial_name(rivals.trial_id);
-        let result = trial::run(&witness.trial_location::<E::Runtime>(), &name, &rivals).await;
+        let result = trial::run(&witness.location::<E::Runtime>(), &name, &rivals).await;
         let Err(fault) = result.map_err(Fault::from) else { return Ok(()) };
         if matches!(fault, Fault::IgnoresConditions(_)) {
             witness.knowledge.lock().ban = Some(fault.clone());
         }
         Err(fault)
+    }
+
+    /// Fails unless the location answers a write in time for a vote. A slow witness is better than none, but must not replace one
+    /// that works.
+    async fn test_speed(&self) -> Result<(), Fault> {
+        let witness = &self.raft.witness;
+        let name = witness.trial_name(WitnessId(random::<E::Runtime>()));
+        let sent_at = self.raft.now();
+        let answer = witness
+            .location::<E::Runtime>()
+            .call_once(&name, Call::Create("trial-speed".to_owned()))
+            .await;
+        let is_slow = witness.is_too_late(sent_at);
+        self.delete(name);
+        answer?;
+        if is_slow { Err(Fault::SlowLocation) } else { Ok(()) }
     }
 
     /// Tests the location of the record `id`, and writes the marker if the location passes.
@@ -121,6 +137,7 @@ impl<E: Environment> WitnessTasks<E> {
 
     async fn approve_new_url(&self, id: WitnessId) -> Result<(), Fault> {
         let witness = &self.raft.witness;
+        self.test_speed().await?;
         self.test_location().await?;
         Ok(marker::write(&witness.location::<E::Runtime>(), &witness.record_name(id)).await?)
     }
@@ -143,7 +160,10 @@ impl<E: Environment> Rivals for Voters<'_, E> {
             trial_write: Some(TrialWrite { id: self.trial_id.0, race, tag, generation }),
             ..ProbeRequest::default()
         };
-        let time_limit = self.tasks.raft.witness.trial_time_limit();
+        let time_limit = match race {
+            trial::NO_RACE => self.tasks.raft.reply_time_max(rival),
+            _ => self.tasks.raft.witness.race_time_limit(),
+        };
         self.tasks.health.send_probe_within(rival, request, time_limit).await?.has_won_race
     }
 }

@@ -84,7 +84,7 @@ impl<E: Environment> WitnessTasks<E> {
             (self.raft.is_me(*id) || reachable.contains(id)) && !self.has_location(*id)
         };
         let is_unwanted = self.raft.voters().iter().all(has_dropped_flag);
-        let is_unsafe = self.raft.witness.knowledge.lock().is_location_unsafe();
+        let is_unsafe = self.raft.witness.knowledge.lock().is_record_unsafe();
         let is_lost = *self.lost.lock() == current && !self.may_exist_elsewhere();
         (is_unwanted || is_unsafe || is_lost).then_some(WitnessChange::Remove)
     }

@@ -9,7 +9,7 @@ use super::Witness;
 use super::knowledge::Fault;
 use crate::environment::Runtime;
 
-/// The time limit of one call on a record, in election timeouts.
+/// The time limit of one call, in election timeouts.
 const CALL_ELECTIONS_MAX: u32 = 2;
 
 /// The location on the runtime `R`.
@@ -26,14 +26,20 @@ impl Witness {
         Location { witness: self, time_limit, runtime: PhantomData }
     }
 
-    /// The location with the longer time limit of a trial.
-    pub(crate) fn trial_location<R: Runtime>(&self) -> Location<'_, R> {
-        Location { time_limit: self.trial_time_limit(), ..self.location() }
+    /// The location with the longer time limit of a race. The other calls of a trial keep the usual limit, so that a location which is
+    /// too slow for a record fails.
+    fn racing_location<R: Runtime>(&self) -> Location<'_, R> {
+        Location { time_limit: self.race_time_limit(), ..self.location() }
     }
 
-    /// The time for which the leader of a trial waits for one answer, of the location or of another voter.
-    pub(crate) fn trial_time_limit(&self) -> Duration {
+    /// The time for which the leader of a trial waits for one answer in a race, of the location or of another voter.
+    pub(crate) fn race_time_limit(&self) -> Duration {
         trial::ANSWER_TIME_MAX.max(CALL_ELECTIONS_MAX * self.election_timeout)
+    }
+
+    /// True if an answer that arrives now to a request of `sent_at` would be too late for a vote.
+    pub(crate) fn is_too_late(&self, sent_at: Duration) -> bool {
+        self.clock.now() >= sent_at + self.election_timeout / 2
     }
 
     /// The name of the record with this id.
@@ -54,7 +60,7 @@ impl Witness {
         version: Version,
     ) -> bool {
         let call = Call::Replace(version, trial::text_of(race, self.me));
-        self.trial_location::<R>().call_once(&self.trial_name(id), call).await.is_ok()
+        self.racing_location::<R>().call_once(&self.trial_name(id), call).await.is_ok()
     }
 }
 
@@ -74,8 +80,12 @@ impl<R: Runtime> Client for Location<'_, R> {
             knowledge.failed_write = answer.clone().err();
         }
         let stored = answer?;
-        knowledge.is_slow = self.now() >= sent_at + witness.election_timeout / 2;
+        knowledge.is_slow = witness.is_too_late(sent_at);
         Ok(stored)
+    }
+
+    async fn race(&self, name: &str, call: Call) -> Answer {
+        self.witness.racing_location::<R>().call(name, call).await
     }
 
     fn now(&self) -> Duration {

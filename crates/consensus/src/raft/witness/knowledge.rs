@@ -57,6 +57,10 @@ pub(crate) enum Fault {
     IgnoresConditions(Property),
     #[error(transparent)]
     Trial(trial::Failure),
+    #[error(
+        "the new location takes over half an election timeout for a write, which is too late for a vote: use a nearer one, or raise --election-timeout"
+    )]
+    SlowLocation,
     #[error("cannot raise the cluster version: {0}")]
     Version(String),
 }
@@ -175,6 +179,11 @@ impl Knowledge {
     /// True once the location has accepted a write that it had to refuse. That verdict lasts until the member restarts.
     pub(crate) fn is_location_unsafe(&self) -> bool {
         matches!(self.ban, Some(Fault::IgnoresConditions(_)))
+    }
+
+    /// True if the record lies in such a location. After a change of `--witness-url` it may lie in another one, which is sound.
+    pub(crate) fn is_record_unsafe(&self) -> bool {
+        self.is_location_unsafe() && self.written_at.is_some()
     }
 
     /// The gravest reason why this member could not count on the witness now.
