@@ -308,30 +308,41 @@ fn four_voters_make_under_500_requests_an_hour_and_survive_the_loss_of_two() {
 
 #[test]
 fn a_holder_that_is_behind_its_last_follower_lets_that_follower_lead() {
-    simulate_with(4, async |mut cluster, holder, follower| {
-        for id in cluster.ids().into_iter().filter(|id| ![holder, follower].contains(id)) {
-            cluster.take(id).kill().await;
-        }
-        cluster.node(holder).put("key", "acknowledged").await.unwrap();
-        let last_index = cluster.node(follower).member.status().last_index;
-        let gate = Gate::before(&cluster.node(holder).disk, files::is_log_sync);
-        let _waiting = cluster.node(holder).begin_put("only on the follower").await;
-        let is_ahead = || cluster.node(follower).member.status().last_index > last_index;
-        eventually("the follower is ahead", is_ahead).await;
-        // The power fails now. The member can stop only through the open gate, so nobody may hear of its last sync.
-        let disk = cluster.node(holder).disk.fork();
-        disk.power_loss_taking_all();
-        cluster.network.isolate(holder, &[follower]);
-        gate.open();
-        cluster.take(holder).kill().await;
-        cluster.network.reset(holder, follower);
-        cluster.network.heal();
-        cluster.restart(holder, disk).await;
-        cluster.all_serve().await;
-        assert_eq!(cluster.leader().await, follower);
-        assert_eq!(cluster.node(holder).get("key").await.as_deref(), Some("acknowledged"));
-        cluster
-    });
+    for has_hung_voter in [false, true] {
+        simulate_with(4, async move |mut cluster, holder, follower| {
+            let mut lost = Vec::new();
+            for id in cluster.ids().into_iter().filter(|id| ![holder, follower].contains(id)) {
+                lost.push((id, cluster.take(id).kill().await));
+            }
+            cluster.node(holder).put("key", "acknowledged").await.unwrap();
+            let last_index = cluster.node(follower).member.status().last_index;
+            let gate = Gate::before(&cluster.node(holder).disk, files::is_log_sync);
+            let _waiting = cluster.node(holder).begin_put("only on the follower").await;
+            let is_ahead = || cluster.node(follower).member.status().last_index > last_index;
+            eventually("the follower is ahead", is_ahead).await;
+            // The power fails now. The member can stop only through the open gate, so nobody may hear of its last sync.
+            let disk = cluster.node(holder).disk.fork();
+            disk.power_loss_taking_all();
+            cluster.network.isolate(holder, &[follower]);
+            gate.open();
+            cluster.take(holder).kill().await;
+            cluster.network.reset(holder, follower);
+            cluster.network.heal();
+            // This voter answers probes, but cannot save a vote.
+            let mut hang = Gate::default();
+            if let Some((id, disk)) = lost.pop().filter(|_| has_hung_voter) {
+                cluster.restart(id, disk).await;
+                hang = Gate::before(&cluster.node(id).disk, files::is_log_sync);
+            }
+            cluster.restart(holder, disk).await;
+            eventually("the follower leads", || cluster.node(follower).member.status().is_leader)
+                .await;
+            sleep(ELECTIONS).await;
+            assert_eq!(cluster.node(holder).get("key").await.as_deref(), Some("acknowledged"));
+            hang.open();
+            cluster
+        });
+    }
 }
 
 #[test]

@@ -1,12 +1,11 @@
-//! A holder that cannot win an election gives the witness up.
+//! A holder that has no leader, and is behind another voter, gives the witness up.
 //!
 //! A leader sends an entry to its followers before it has synced that entry itself. So after a loss of power, a holder can be behind
 //! its follower. With two of four voters away, neither could lead: the follower refuses a candidate with a shorter log, and the witness
-//! votes only for the holder. The holder therefore writes the end of its log into the record, and the witness can elect the follower.
+//! votes only for the holder. The holder therefore writes the end of its log into the record, and the witness can elect either of them.
 
 use std::sync::Arc;
 
-use kvorum_policy::witness::followers_needed;
 use kvorum_types::MemberId;
 use kvorum_witness::{Request, WitnessId};
 
@@ -38,16 +37,13 @@ impl<E: Environment> WitnessTasks<E> {
             .filter(|_| is_waiting && self.raft.witness.holder() == Some(self.raft.id))
     }
 
-    /// A voter with a longer log, if the other voters that answer are too few to elect this member.
+    /// A voter with a longer log. The other voters might still elect this member, but an answer to a probe does not show that they can.
     async fn voter_ahead(&self) -> Option<MemberId> {
-        let voters = self.raft.voters();
-        let needed = followers_needed(voters.len());
-        let replies = self.health.probe_all(voters.into_iter(), self.raft.id).await;
+        let replies = self.health.probe_all(self.raft.voters().into_iter(), self.raft.id).await;
         let log_end = self.raft.log_end();
-        let (ahead, electors): (Vec<_>, Vec<_>) = replies
-            .into_iter()
-            .partition(|(_, reply)| reply.last.map(codec::position_from_wire) > log_end);
-        ahead.first().map(|(voter, _)| *voter).filter(|_| electors.len() < needed)
+        let ahead =
+            replies.iter().find(|(_, reply)| reply.last.map(codec::position_from_wire) > log_end);
+        ahead.map(|(voter, _)| *voter)
     }
 
     async fn resign(&self, id: WitnessId, voter: MemberId) {
