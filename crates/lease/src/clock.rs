@@ -17,7 +17,7 @@
 //! | 10.5 | | 10.5 | 10.0 |
 //! | 25.0 | | 11.0 | 10.0 |
 //! | 30.0 | the followers continue, and a barrier succeeds | 10.0 | 10.0 |
-//! | 32.0 | a barrier succeeds | 12.0 | 12.0 |
+//! | 30.5 | a barrier succeeds | 10.5 | 10.5 |
 
 use std::time::Duration;
 
