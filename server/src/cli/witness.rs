@@ -125,6 +125,10 @@ fn describe(found: &Found) -> String {
     let Some(record) = record else { return "damaged, so it gives no vote".to_owned() };
     let state = match record.holder() {
         Some(holder) => format!("held by member {holder}"),
+        None if record.vote.term == 0 => {
+            "not held, and never used: its enrolment is still running, or was interrupted"
+                .to_owned()
+        }
         None => "not held".to_owned(),
     };
     let Record { counter, vote, last, .. } = record;
