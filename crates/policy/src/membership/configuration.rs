@@ -11,9 +11,10 @@
 //!  removed, its URL is taken   voter or learner         remove
 //!  member                      missing                  add as a learner
 //!  member, new peer URLs       old peer URLs            update the URLs
+//!  any                         a witness that is lost   remove the witness; it counts for the quorum, and cannot vote
 //!  voter, started, keeps up    learner                  promote to voter
 //!  voter, its vote is due      learner                  promote to voter
-//!  an odd number of voters     all, and the witness     remove the witness; also if its record is lost
+//!  an odd number of voters     all, and the witness     remove the witness
 //!  removed                     voter or learner         remove
 //!  removed, is this leader     voter                    transfer the leadership; the next leader removes it
 //!  an even number of voters    the same voters          add the witness, if its location is proven
@@ -190,7 +191,9 @@ impl ConfigDiff {
         let gone = removed().find(|id| !is_heard(*id) || self.is_displaced(*id)).map(Step::Remove);
         let vote = || self.to_promote(&is_heard, &keeps_up).map(Step::Promote);
         let drop = || removed().next().map(Step::Remove);
-        let step = gone.or_else(|| self.to_add_or_update()).or_else(vote);
+        let is_witness_lost = self.witness_change == Some(WitnessChange::Remove);
+        let lost_witness = || self.witness_step(&is_heard).filter(|_| is_witness_lost);
+        let step = gone.or_else(|| self.to_add_or_update()).or_else(lost_witness).or_else(vote);
         let step = step.or_else(|| self.witness_step(&is_heard)).or_else(drop);
         step.or_else(|| self.must_transfer().then_some(Step::TransferLeadership))
     }
@@ -421,6 +424,16 @@ mod tests {
         let is = ConfigDiff { witness_change, ..membership(&[1, 2, W], &[]) };
         assert_eq!(step(&is, &members(&[1, 2], &[]), &[W]), Some(Step::Remove(W)));
         assert_eq!(step(&is, &members(&[1, 2], &[]), &[2]), None);
+    }
+
+    /// Four voters and a lost witness survive one failure. With a fifth voter that is down, they would survive none.
+    #[test]
+    fn a_lost_witness_goes_before_a_new_voter_that_is_down_gets_its_vote() {
+        let wanted = members(&[1, 2, 3, 4, 5], &[]);
+        let witness_change = Some(WitnessChange::Remove);
+        let is = ConfigDiff { witness_change, ..membership(&[1, 2, 3, 4, W], &[5]) };
+        assert_eq!(step(&is, &wanted, &[5, W]), Some(Step::Remove(W)));
+        assert_eq!(step(&membership(&[1, 2, 3, 4], &[5]), &wanted, &[5]), Some(Step::Promote(5)));
     }
 
     #[test]
