@@ -58,6 +58,13 @@ impl Configuration {
     }
 }
 
+/// A voter that is no longer on the list of members. If the witness goes because of that, it is the voter's removal that has to be judged.
+fn unlisted_voter(configuration: &Configuration, leader: &SimMember) -> Option<MemberId> {
+    let members = leader.reader().members();
+    let is_unlisted = |id: &MemberId| *id != WITNESS && members.iter().all(|it| it.id != *id);
+    configuration.voters.iter().copied().find(is_unlisted)
+}
+
 impl World {
     /// Notes the members that have a fault now. A removal is none: the reason for it is what is judged.
     pub(super) fn see_faults(&self) {
@@ -87,7 +94,11 @@ impl World {
             true => {
                 after.quorum() > before.quorum() && self.is_added_early(voter, &before, &leader)
             }
-            false => after.quorum() == before.quorum() && self.is_removed_early(voter, &before),
+            false => {
+                let removed =
+                    unlisted_voter(&before, &leader).filter(|_| voter == WITNESS).unwrap_or(voter);
+                after.quorum() == before.quorum() && self.is_removed_early(removed, &before)
+            }
         };
         if is_lower {
             self.note_wrong(format_args!(
