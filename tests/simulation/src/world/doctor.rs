@@ -17,7 +17,6 @@ use kvorum_proto::peer::ClusterView;
 use openraft_rt::AsyncRuntime;
 
 use super::handshake::Endpoint;
-use super::network::Blocked;
 use super::node::Node;
 use super::{SimMember, World, nanos};
 use crate::machine_id::MachineId;
@@ -124,7 +123,7 @@ impl World {
             let member = self.member(id)?.status().id;
             let run = self.group(id);
             let has_written = self.test_write(id, 0, WRITE_TIME_MAX).await.is_ok();
-            if has_written && self.has_silenced_connections(id) {
+            if has_written && self.has_blocked_connections(id) {
                 // Reads have a connection of their own, so they may hang while writes pass. The doctor may rightly report that.
                 let reader = self.member(id)?;
                 let reading = self.run_on(id, async move { reader.read_barrier().await });
@@ -146,11 +145,9 @@ impl World {
         truth
     }
 
-    /// True if a closed port drops the packets of some connections that a machine has opened.
-    fn has_silenced_connections(&self, id: MachineId) -> bool {
-        let is_silenced =
-            |to| self.state().links.blocked_since((id, to), Blocked::Dropped).is_some();
-        self.machines().into_iter().any(is_silenced)
+    /// True if a member cannot open connections to some other machine. Those that the other has opened for it may still work.
+    fn has_blocked_connections(&self, id: MachineId) -> bool {
+        self.machines().into_iter().any(|to| self.state().links.is_blocked((id, to)))
     }
 
     fn leaders_term(&self) -> Option<u64> {
