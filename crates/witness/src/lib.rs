@@ -16,7 +16,7 @@
 //! | a follower is lost | `Hold` | is held by the leader |
 //! | the follower has caught up | `Release` | is not held, and has a position that covers every acknowledgement |
 //! | the holder is lost | none | stays held: that disk may have the only copy of a write |
-//! | the holder returns, and is behind another voter | `Resign` | is not held, and has the end of the holder's log |
+//! | the holder votes for another member | `Resign` | is not held, and has the end of the holder's log |
 //!
 //! # Why it is safe
 //!

@@ -29,7 +29,7 @@ pub enum Request {
         /// An entry of its term that is on a quorum of members. It has acknowledged no later one for the witness.
         last: Position,
     },
-    /// A holder that is behind another voter ends its hold. It must be unable to lead in the term of its request, or in an earlier one.
+    /// A holder that has voted for another member ends its hold. It must be unable to lead in the term of its request, or in an earlier one.
     Resign {
         /// The end of its log, which includes every committed entry that it has acknowledged for the witness.
         last: Position,

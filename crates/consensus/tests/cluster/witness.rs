@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use kvorum_consensus::Settings;
 use kvorum_disk::OpKind;
+use kvorum_proto::peer::message::Body;
 use kvorum_simulation::location::Trouble;
 use kvorum_types::MemberId;
 use kvorum_witness::{Call, Record, Vote, WitnessId};
 
 use crate::harness::{
-    Cluster, Gate, Node, Plan, STRICT, add, block_until, eventually, files, put, remove, simulate,
-    sleep, spawn, timeout,
+    Cluster, Gate, Node, Plan, STRICT, add, block_until, body_of, eventually, files, put, remove,
+    simulate, sleep, spawn, timeout,
 };
 
 pub const ELECTION_TIMEOUT: Duration = Duration::from_millis(400);
@@ -343,6 +344,31 @@ fn a_holder_that_is_behind_its_last_follower_lets_that_follower_lead() {
             cluster
         });
     }
+}
+
+#[test]
+fn a_holder_that_votes_for_its_last_follower_lets_that_follower_lead() {
+    simulate(|| async {
+        let adjust = |settings: &mut Settings| settings.pre_vote = false;
+        let (mut cluster, holder, follower) = start(Plan { adjust, ..Plan::members(4) }).await;
+        for id in cluster.ids().into_iter().filter(|id| ![holder, follower].contains(id)) {
+            cluster.take(id).kill().await;
+        }
+        cluster.node(holder).put("key", "acknowledged").await.unwrap();
+        sleep(ELECTIONS).await;
+        let disk = cluster.take(holder).kill().await;
+        // The holder wins no election, as if the follower always stood first.
+        cluster.network.set_filter(move |_, _, _, message| match body_of(message) {
+            Body::VoteRequest(request) => {
+                request.vote.is_none_or(|vote| vote.candidate != holder.0)
+            }
+            _ => true,
+        });
+        cluster.restart(holder, disk).await;
+        eventually("the follower leads", || cluster.node(follower).member.status().is_leader).await;
+        assert_eq!(cluster.node(holder).get("key").await.as_deref(), Some("acknowledged"));
+        cluster.stop().await;
+    });
 }
 
 #[test]

@@ -3,7 +3,7 @@
 //! | module | runs on | does |
 //! |---|---|---|
 //! | `holding` | the leader | holds and releases the witness, and finds out that its record is lost |
-//! | `resignation` | a holder that does not lead | gives the witness up, if another voter has a longer log |
+//! | `resignation` | a holder that does not lead | gives the witness up, if it votes for another member |
 //! | `enrolment` | the leader | creates a record, and proves that all voters share it |
 //! | `approval` | the leader | proves that the location honours conditions, and writes the marker |
 //! | `checks` | every member | writes the record now and then, and tells the operator of faults |

@@ -1,8 +1,13 @@
-//! A holder that has no leader, and is behind another voter, gives the witness up.
+//! A holder that gives its own vote to another member gives up the witness too.
 //!
-//! A leader sends an entry to its followers before it has synced that entry itself. So after a loss of power, a holder can be behind
-//! its follower. With two of four voters away, neither could lead: the follower refuses a candidate with a shorter log, and the witness
-//! votes only for the holder. The holder therefore writes the end of its log into the record, and the witness can elect either of them.
+//! The witness votes only for its holder. With two of four voters away, a candidate needs both remaining members and the witness, so
+//! there would be no leader for as long as the holder cannot win:
+//!
+//! - A leader sends an entry to its followers before it has synced that entry itself. So after a loss of power, the holder's log can
+//!   be shorter than its follower's, and the follower refuses it.
+//! - Without pre-vote, the follower may always stand first. Each vote for it restarts the holder's own timer.
+//!
+//! The holder therefore writes the end of its log into the record, and the witness can elect either of them.
 
 use std::sync::Arc;
 
@@ -18,11 +23,16 @@ impl<E: Environment> WitnessTasks<E> {
     pub(super) async fn run_resignations(self: Arc<Self>) {
         loop {
             self.raft.pause(self.raft.election_timeout()).await;
-            if let Some(id) = self.held_without_leader()
+            let Some(id) = self.held_without_leader() else { continue };
+            // With pre-vote, a voter that is ahead never asks for this member's vote, because it lacks that of the witness.
+            if self.term_of_vote_for_other().is_none()
                 && let Some(voter) = self.voter_ahead().await
                 && self.held_without_leader() == Some(id)
             {
-                self.resign(id, voter).await;
+                self.step_down(self.raft.term() + 1, voter).await;
+            }
+            if let Some(term) = self.term_of_vote_for_other() {
+                self.resign(id, term).await;
             }
         }
     }
@@ -32,9 +42,14 @@ impl<E: Environment> WitnessTasks<E> {
         let is_waiting = self.raft.is_admitted()
             && self.raft.leader().is_none()
             && self.raft.leading_term().is_none();
-        self.raft
-            .witness_id()
-            .filter(|_| is_waiting && self.raft.witness.holder() == Some(self.raft.id))
+        let is_holder = self.raft.witness.holder() == Some(self.raft.id);
+        self.raft.witness_id().filter(|_| is_waiting && is_holder)
+    }
+
+    /// The term of this member's last vote, if that was for another member.
+    fn term_of_vote_for_other(&self) -> Option<u64> {
+        let vote = self.raft.log.vote()?;
+        (!self.raft.is_me(vote.candidate?)).then_some(vote.term)
     }
 
     /// A voter with a longer log. The other voters might still elect this member, but an answer to a probe does not show that they can.
@@ -46,24 +61,17 @@ impl<E: Environment> WitnessTasks<E> {
         ahead.map(|(voter, _)| *voter)
     }
 
-    async fn resign(&self, id: WitnessId, voter: MemberId) {
-        // A member that has voted for another cannot lead in that term. So if it holds again while the write is on its way, that
-        // hold has a later term, and the record refuses the write.
-        let vote_for_other = || {
-            self.raft
-                .log
-                .vote()
-                .filter(|vote| vote.candidate.is_some_and(|it| !self.raft.is_me(it)))
-        };
-        if vote_for_other().is_none() {
-            self.step_down(self.raft.term() + 1, voter).await;
-        }
-        let Some(vote) = vote_for_other() else { return };
+    /// This member must have voted for another in `term`, so that it cannot lead in it. If it holds again while the write is on its
+    /// way, that hold then has a later term, and the record refuses the write.
+    async fn resign(&self, id: WitnessId, term: u64) {
         let Some(last) = self.raft.log_end() else { return };
-        let request = Request::Resign { last };
         // A failure is logged as a fault of the witness, and the next round tries again.
-        if self.raft.witness.update::<E::Runtime>(id, vote.term, request).await.is_ok() {
-            tracing::info!(%voter, "another voter has a longer log: released the witness, so that this voter can be elected");
+        if self.raft.witness.update::<E::Runtime>(id, term, Request::Resign { last }).await.is_ok()
+        {
+            tracing::info!(
+                term,
+                "voted for another member: released the witness, so that it can elect that member too"
+            );
         }
     }
 }
