@@ -34,6 +34,8 @@ impl World {
     /// Has each member examine the cluster, and all of them together.
     pub async fn examine(&self) {
         let term = self.leaders_term();
+        let running: Vec<_> =
+            self.machines().into_iter().filter(|id| self.is_running(*id)).collect();
         let before = self.observe().await;
         let (during, answers) = join(self.observe(), self.survey()).await;
         let after = self.observe().await;
@@ -51,6 +53,10 @@ impl World {
             if self.leaders_term().is_some() {
                 truth.faulty.clear();
             }
+        }
+        // A planned fault of a disk may stop a member just after the doctor has rightly seen the cluster recover.
+        if running.iter().any(|id| !self.is_running(*id)) {
+            truth.failing.clear();
         }
         if !truth.failing.is_empty() {
             self.count_fault(if truth.writing.is_empty() {
