@@ -17,6 +17,7 @@ use kvorum_proto::peer::ClusterView;
 use openraft_rt::AsyncRuntime;
 
 use super::handshake::Endpoint;
+use super::network::Blocked;
 use super::node::Node;
 use super::{SimMember, World, nanos};
 use crate::machine_id::MachineId;
@@ -151,9 +152,13 @@ impl World {
         truth
     }
 
-    /// True if a member cannot open connections to some other machine. Those that the other has opened for it may still work.
+    /// True if a closed port has broken or silenced connections that a machine has opened. Those that the peer has opened for it
+    /// may still work.
     fn has_blocked_connections(&self, id: MachineId) -> bool {
-        self.machines().into_iter().any(|to| self.state().links.is_blocked((id, to)))
+        let is_blocked = |to, how| self.state().links.blocked_since((id, to), how).is_some();
+        self.machines()
+            .into_iter()
+            .any(|to| is_blocked(to, Blocked::Dropped) || is_blocked(to, Blocked::Refused))
     }
 
     fn leaders_term(&self) -> Option<u64> {

@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use kvorum_policy::witness::WITNESS;
+use kvorum_policy::witness::{WITNESS, is_useful};
 use kvorum_types::MemberId;
 use kvorum_witness::WitnessId;
 
@@ -58,11 +58,13 @@ impl Configuration {
     }
 }
 
-/// A voter that is no longer on the list of members. If the witness goes because of that, it is the voter's removal that has to be judged.
+/// The voter whose removal from the list of members has left an odd number of voters. The witness then has to go, so it is that
+/// voter's removal that is judged. None during a replacement, through which the witness has to stay.
 fn unlisted_voter(configuration: &Configuration, leader: &SimMember) -> Option<MemberId> {
     let members = leader.reader().members();
     let is_unlisted = |id: &MemberId| *id != WITNESS && members.iter().all(|it| it.id != *id);
-    configuration.voters.iter().copied().find(is_unlisted)
+    let is_needed = is_useful(members.iter().filter(|it| !it.is_learner).count());
+    configuration.voters.iter().copied().find(is_unlisted).filter(|_| !is_needed)
 }
 
 impl World {
