@@ -11,6 +11,7 @@ mod doubt;
 mod erasure;
 mod failover;
 mod fallback;
+mod far_elections;
 mod forced;
 mod full_disk;
 mod harness;
