@@ -7,15 +7,11 @@
 //! - after it has lost its leader, because the voters then nominate a candidate (`failover`);
 //! - after it has seen a new term that has no leader yet.
 //!
-//! A candidate that a voter with a longer log has refused pauses longer than that voter can. The voter does not adopt the term of a request
-//! that it refuses. So without pre-vote, a candidate that stood as often as the voter could stay a term ahead, and would always have
-//! voted for itself when the voter's request arrives. openraft delays such a candidate too, but by a fixed time that the pause can exceed.
-//!
-//! Between near members the pause ends before the timer does, so it has no effect.
+//! If all voters are near each other, the pause ends before the timer does, so it has no effect. A distant voter lengthens the pause even
+//! while it is down, because its last round trips still count.
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use openraft::async_runtime::Select2;
@@ -59,13 +55,7 @@ impl<E: Environment> Elections<E> {
         let changed = async { while election() == before && metrics.changed().await.is_ok() {} };
         let timer = self.raft.openraft.runtime_config();
         timer.elect(false);
-        let mut changed = pin!(changed);
-        let has_changed = E::timeout(self.draw_pause(), changed.as_mut()).await.is_ok();
-        let outmatched_term = self.raft.outmatched_term.load(Ordering::Relaxed);
-        if !has_changed && outmatched_term > 0 && outmatched_term == self.raft.term() {
-            let pause_max = (1 + SPREAD_ROUND_TRIPS) * self.raft.longest_round_trip();
-            drop(E::timeout(pause_max, changed).await);
-        }
+        drop(E::timeout(self.draw_pause(), pin!(changed)).await);
         timer.elect(true);
     }
 

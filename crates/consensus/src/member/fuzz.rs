@@ -184,7 +184,7 @@ fn factory(answers: Vec<Bytes>) -> NetworkFactory<Script> {
         election_timeout: PATIENCE,
         round_trips: Arc::new(RoundTrips::new(PATIENCE)),
         compress_bytes_min: None,
-        outmatched_term: Arc::default(),
+        longer_log_seen: Arc::default(),
     }
 }
 

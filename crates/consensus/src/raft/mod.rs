@@ -15,12 +15,11 @@ mod view;
 pub(crate) mod witness;
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 
 use kvorum_machine::MachineReader;
 use kvorum_types::{Incarnation, MemberId};
 use kvorum_wal::Log;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use self::adapters::SoleMember;
 use self::witness::Witness;
@@ -56,8 +55,8 @@ pub(crate) struct RaftMember<E: Environment> {
     pub(crate) withdrawn_report: WithdrawnReport,
     pub(crate) progress: Progress,
     pub(crate) round_trips: Arc<RoundTrips>,
-    /// The last term in which a voter with a longer log has refused this member its vote. 0 if there is none.
-    pub(crate) outmatched_term: Arc<AtomicU64>,
+    /// Notified when a voter with a longer log refuses this member its vote.
+    pub(crate) longer_log_seen: Arc<Notify>,
     pub(crate) witness: Arc<Witness>,
     pub(crate) attempt: RestoreAttempt,
     pub(crate) stop: Arc<Stop>,

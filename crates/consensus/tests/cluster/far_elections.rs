@@ -104,38 +104,73 @@ fn two_far_members_of_three_seldom_split_their_votes() {
     });
 }
 
-/// During each cut, the leader appends an entry that its follower lacks, and the follower raises its term again and again.
+fn without_pre_vote(member_count: u64) -> Plan {
+    let adjust = |settings: &mut Settings| {
+        default_timeouts(settings);
+        settings.pre_vote = false;
+    };
+    Plan { adjust, ..plan(member_count) }
+}
+
+/// Cuts the two running members apart 30 times, and returns how many terms the election after each cut has taken.
+///
+/// During each cut, the leader appends an entry that its follower lacks, and the follower raises its term again and again. After the cut,
+/// only the former leader can win. `restore_distances` slows the healed links down again.
+async fn terms_after_cuts(cluster: &Cluster, restore_distances: impl Fn()) -> Vec<u64> {
+    let mut term_counts = Vec::new();
+    for _ in 0..30 {
+        let leader = cluster.leader().await;
+        cluster.network.isolate(leader, &cluster.ids());
+        drop(timeout(seconds(1), cluster.node(leader).put("key", "not committed")).await);
+        sleep(seconds(5)).await;
+        cluster.network.heal();
+        restore_distances();
+        let term_at_heal = newest_term(cluster);
+        let leads = |node: &Node| {
+            let status = node.member.status();
+            status.is_leader && status.term >= term_at_heal
+        };
+        while !cluster.nodes.iter().any(leads) {
+            sleep(seconds(1)).await;
+        }
+        cluster.all_serve().await;
+        term_counts.push(newest_term(cluster) - term_at_heal);
+    }
+    term_counts
+}
+
 #[test]
 fn a_far_candidate_with_a_shorter_log_lets_its_peer_win_without_pre_vote() {
-    const CUTS: u64 = 30;
-    // An election takes about three terms, and four to six if both members stand equally often.
-    const TERMS_MAX: u64 = CUTS * 7 / 2;
     simulate(|| async {
-        let adjust = |settings: &mut Settings| {
-            default_timeouts(settings);
-            settings.pre_vote = false;
-        };
-        let cluster = far_cluster(Plan { adjust, ..plan(2) }).await;
-        let mut term_count = 0;
-        for _ in 0..CUTS {
-            let leader = cluster.leader().await;
-            cluster.network.isolate(leader, &cluster.ids());
-            drop(timeout(seconds(1), cluster.node(leader).put("key", "not committed")).await);
-            sleep(seconds(5)).await;
-            cluster.network.heal();
-            move_apart(&cluster.network, &cluster.ids());
-            let term_at_heal = newest_term(&cluster);
-            let leads = |node: &Node| {
-                let status = node.member.status();
-                status.is_leader && status.term >= term_at_heal
-            };
-            while !cluster.nodes.iter().any(leads) {
-                sleep(seconds(1)).await;
-            }
-            cluster.all_serve().await;
-            term_count += newest_term(&cluster) - term_at_heal;
+        let cluster = far_cluster(without_pre_vote(2)).await;
+        let restore_distances = || move_apart(&cluster.network, &cluster.ids());
+        let term_counts = terms_after_cuts(&cluster, restore_distances).await;
+        // An election takes about three terms, because requests are lost while the members reconnect. It takes four to six terms if both
+        // members keep raising their term.
+        assert!(term_counts.iter().sum::<u64>() <= 105, "{term_counts:?}");
+        cluster.stop().await;
+    });
+}
+
+/// The leader remembers the round trip to a dead, distant voter, and so pauses between its elections. The restarted follower does not.
+#[test]
+fn a_candidate_with_a_shorter_log_lets_a_slower_peer_win_without_pre_vote() {
+    simulate(|| async {
+        let mut cluster = Cluster::announced(without_pre_vote(3)).await;
+        let leader = cluster.leader().await;
+        let far = cluster.other_than(leader).id;
+        for id in cluster.ids().into_iter().filter(|id| *id != far) {
+            move_apart(&cluster.network, &[far, id]);
         }
-        assert!(term_count <= TERMS_MAX, "{CUTS} elections took {term_count} terms");
+        sleep(seconds(10)).await;
+        drop(cluster.take(far).kill().await);
+        let follower = cluster.other_than(cluster.leader().await).id;
+        let disk = cluster.take(follower).kill().await;
+        cluster.restart(follower, disk).await;
+        cluster.all_serve().await;
+        let term_counts = terms_after_cuts(&cluster, || ()).await;
+        // One request of the follower may be lost, its next one is refused, and then the longer log wins.
+        assert!(term_counts.iter().all(|count| *count <= 3), "{term_counts:?}");
         cluster.stop().await;
     });
 }

@@ -47,6 +47,9 @@ pub(crate) fn spawn_all<E: Environment>(components: &Arc<Components<E>>) {
     raft.spawn(health.clone().run_probes());
     raft.spawn(elections.clone().run_failovers());
     raft.spawn(elections.clone().run_backoff());
+    if !raft.settings.pre_vote {
+        raft.spawn(elections.clone().run_pre_vote_for_shorter_log());
+    }
     raft.spawn(elections.clone().run_handovers());
     raft.spawn(health.clone().watch_disks());
     let fetcher = Arc::new(Fetcher {

@@ -1,13 +1,12 @@
 //! Builds openraft over this member's log, state machine and connections.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use kvorum_machine::{self as machine, Machine};
 use kvorum_wal::Log;
 use openraft::{Config, Raft, SnapshotPolicy};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use super::assembly::Parts;
 use crate::environment::{Environment, MemberSetup, Settings, StartError, disk_error};
@@ -53,7 +52,7 @@ pub(super) async fn build_raft<E: Environment>(
     let sync_reports = Arc::new(SyncReports::new(log_store.events.clone()));
     let witness = Arc::new(Witness::new(settings, parts.run_id, transfers.clock.clone()));
     let round_trips = Arc::new(RoundTrips::new(timeout));
-    let outmatched_term = Arc::new(AtomicU64::new(0));
+    let longer_log_seen = Arc::new(Notify::new());
     let network = NetworkFactory {
         me: settings.id,
         peers: peers.clone(),
@@ -64,7 +63,7 @@ pub(super) async fn build_raft<E: Environment>(
         compress_bytes_min: settings.append_compression_bytes,
         sync_reports: sync_reports.clone(),
         witness: witness.clone(),
-        outmatched_term: outmatched_term.clone(),
+        longer_log_seen: longer_log_seen.clone(),
     };
 
     let state = StateMachine::new(applier.clone(), checkpoints, sole.clone(), machine);
@@ -89,7 +88,7 @@ pub(super) async fn build_raft<E: Environment>(
         withdrawn_report: WithdrawnReport::default(),
         progress: Progress::default(),
         round_trips,
-        outmatched_term,
+        longer_log_seen,
         witness,
         attempt: RestoreAttempt::default(),
         stop: stop.clone(),

@@ -6,7 +6,6 @@
 use std::future::Future;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::stream::{self, Stream, StreamExt};
@@ -27,6 +26,7 @@ use openraft::raft::{
     VoteResponse,
 };
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 
 use super::append_session::{AppendLink, Session};
 use super::heartbeats::{Follower, Heartbeats};
@@ -53,8 +53,8 @@ pub(crate) struct NetworkFactory<T: Transport> {
     pub(crate) compress_bytes_min: Option<usize>,
     pub(crate) sync_reports: Arc<SyncReports>,
     pub(crate) witness: Arc<Witness>,
-    /// The last term in which a voter with a longer log has refused this member its vote.
-    pub(crate) outmatched_term: Arc<AtomicU64>,
+    /// Notified when a voter with a longer log refuses this member its vote.
+    pub(crate) longer_log_seen: Arc<Notify>,
 }
 
 /// Raft's connection to one voter or learner, for either entries or heartbeats.
@@ -192,7 +192,7 @@ impl<T: Transport> Network<T> {
             && !pre_vote
             && reply.last_log_id > own_log_end
         {
-            link.factory.outmatched_term.fetch_max(own_term, Ordering::Relaxed);
+            link.factory.longer_log_seen.notify_one();
         }
         if !reply.vote_granted && reply.vote.leader_id.term > own_term {
             reply.vote = deposing_vote(reply.vote, self.me, self.to);
