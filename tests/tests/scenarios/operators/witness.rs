@@ -89,52 +89,69 @@ fn the_record_of_an_interrupted_enrolment_is_shown_as_never_used() {
     );
 }
 
+/// Runs `start_and_stop` until the two members that it has stopped have logs of the same length, and returns that run's result.
+///
+/// A busy machine may cause an election, whose first entry the remaining member then commits alone. That member rightly keeps its hold,
+/// so such a run says nothing about an idle cluster.
+async fn stopped_while_idle<T>(start_and_stop: impl AsyncFn() -> (Cluster, T)) -> (Cluster, T) {
+    const RUNS_MAX: usize = 10;
+    for _ in 0..RUNS_MAX {
+        let (cluster, result) = start_and_stop().await;
+        if last_index(cluster.data_dir(0)) == last_index(cluster.data_dir(1)) {
+            return (cluster, result);
+        }
+    }
+    panic!("in each of {RUNS_MAX} runs, the member that stopped last had written an entry alone");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn the_first_member_of_an_idle_cluster_that_was_stopped_starts_alone() {
     for stops_leader_first in [false, true] {
-        let location = TempDir::new().unwrap();
-        let (mut cluster, _) = start(location.path()).await;
-        let leader = cluster.wait_leader().await;
-        let first = if stops_leader_first { leader } else { 1 - leader };
-        cluster.stop(first).await;
-        doctor_says(&cluster.client_urls()[1 - first..][..1], &[], &["witness: held by"]).await;
-        cluster.stop(1 - first).await;
-        // A busy machine may cause an election, whose first entry the second member then commits alone.
-        let is_idle = last_index(cluster.data_dir(0)) == last_index(cluster.data_dir(1));
+        let (mut cluster, (location, first)) = stopped_while_idle(async || {
+            let location = TempDir::new().unwrap();
+            let (mut cluster, _) = start(location.path()).await;
+            let leader = cluster.wait_leader().await;
+            let first = if stops_leader_first { leader } else { 1 - leader };
+            cluster.stop(first).await;
+            doctor_says(&cluster.client_urls()[1 - first..][..1], &[], &["witness: held by"]).await;
+            cluster.stop(1 - first).await;
+            (cluster, (location, first))
+        })
+        .await;
         let (_, shown) = kvorum(&["witness", "show", &url(location.path())]);
-        assert!(shown.contains("not held") || !is_idle, "{shown}");
-        let survivor = if is_idle { first } else { 1 - first };
-        cluster.restart(survivor).await;
-        eventually("a put", async || cluster.endpoint(survivor).put("key", "value").await).await;
+        assert!(shown.contains("not held"), "{shown}");
+        cluster.restart(first).await;
+        eventually("a put", async || cluster.endpoint(first).put("key", "value").await).await;
     }
 }
 
 /// Regression: during its last upload, a member won an election with the witness, and remained the holder of an idle cluster.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_stops_leaves_the_witness_before_its_last_upload() {
-    let [location, backups] = [(); 2].map(|()| TempDir::new().unwrap());
-    let backup_folder = backups.path().join("share");
-    fs::create_dir(&backup_folder).unwrap();
-    let flags = [
-        format!("--witness-url={}", url(location.path())),
-        format!("--backup-url={}", url(&backup_folder)),
-    ];
-    let mut cluster = Cluster::of(2).as_processes().flags(flags).start().await;
-    doctor_says(&cluster.client_urls(), &[], &[HEALTHY]).await;
-    // A last upload that fails leaves a line in the log.
-    fs::rename(&backup_folder, backups.path().join("unmounted")).unwrap();
-    let holder = cluster.wait_leader().await;
-    eventually("a put", async || cluster.endpoint(holder).put("key", "value").await).await;
-    eventually("a read", async || cluster.endpoint(1 - holder).get("key").await).await;
-    cluster.stop(1 - holder).await;
-    doctor_says(&cluster.client_urls()[holder..][..1], &[], &["witness: held by"]).await;
-    assert!(cluster.process(holder).terminate().0.success());
-    // A busy machine may cause an election, whose first entry the holder then commits alone.
-    let is_idle = last_index(cluster.data_dir(0)) == last_index(cluster.data_dir(1));
-
-    let log = cluster.process(holder).log();
+    let (_, log) = stopped_while_idle(async || {
+        let [location, backups] = [(); 2].map(|()| TempDir::new().unwrap());
+        let backup_folder = backups.path().join("share");
+        fs::create_dir(&backup_folder).unwrap();
+        let flags = [
+            format!("--witness-url={}", url(location.path())),
+            format!("--backup-url={}", url(&backup_folder)),
+        ];
+        let mut cluster = Cluster::of(2).as_processes().flags(flags).start().await;
+        doctor_says(&cluster.client_urls(), &[], &[HEALTHY]).await;
+        // A last upload that fails leaves a line in the log.
+        fs::rename(&backup_folder, backups.path().join("unmounted")).unwrap();
+        let holder = cluster.wait_leader().await;
+        eventually("a put", async || cluster.endpoint(holder).put("key", "value").await).await;
+        eventually("a read", async || cluster.endpoint(1 - holder).get("key").await).await;
+        cluster.stop(1 - holder).await;
+        doctor_says(&cluster.client_urls()[holder..][..1], &[], &["witness: held by"]).await;
+        assert!(cluster.process(holder).terminate().0.success());
+        let log = cluster.process(holder).log();
+        (cluster, log)
+    })
+    .await;
     let (before_upload, _) = log.rsplit_once("cannot upload the last changes").expect(&log);
-    assert!(before_upload.contains("the others lack no entry") || !is_idle, "{log}");
+    assert!(before_upload.contains("the others lack no entry"), "{log}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
