@@ -44,6 +44,8 @@ class Worker:
         # Names the network namespace, the link to it, and the cgroups.
         self.label = f"node-{name}"
         self.disk = Path("nodes", name).resolve()
+        # Exists once the node's first process runs.
+        self.boot_marker = self.disk / "booting"
 
     @property
     def pid(self) -> int:
@@ -61,13 +63,15 @@ class Worker:
         command += ["unshare", "--uts", "--ipc", "--pid", "--mount-proc", "--kill-child"]
         command += [*cgroups.launcher(cgroups.create(cgroups.roots(), self.label)), sys.executable, "-Bu", __file__, self.name]
         log = self.disk / "boot.log"
+        self.boot_marker.unlink(missing_ok=True)
         with log.open("ab") as file:
             process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=file, stderr=file, start_new_session=True)
         (self.disk / "pid").write_text(str(process.pid))
 
         def has_booted() -> bool:
             expect(process.poll() is None, f"node {self.name} has ended:\n{log.read_text()}")
-            return attempt(self.command(*runtime.CTR, "version")).returncode == 0
+            # A command that entered the new PID namespace first would become its init process, and end the node by exiting.
+            return self.boot_marker.exists() and attempt(self.command(*runtime.CTR, "version")).returncode == 0
 
         wait_for(f"node {self.name}", has_booted)
 
@@ -104,6 +108,7 @@ class Worker:
 
     def boot(self) -> None:
         """Runs the node's servers, until one of them ends."""
+        self.boot_marker.touch()
         socket.sethostname(self.name)
         views.become_host(self.disk)
         runtime.start_containerd(f"{self.disk}/containerd", self.pod_subnet)
