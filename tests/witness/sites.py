@@ -6,6 +6,7 @@ import json
 import os
 import signal
 import subprocess
+import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
@@ -15,6 +16,8 @@ from servers import Cluster, Member, clean_environment, die_with_parent, free_po
 
 URL = "s3://bucket/kvorum"
 ANSWER_SECONDS_MAX = 30
+# A member serves the same page of metrics for this long.
+METRICS_PAGE_AGE_SECONDS_MAX = 0.1
 
 
 def use_s3(endpoint: str) -> None:
@@ -90,6 +93,8 @@ class Sites:
         return {it["kind"]: f"{it['severity']} {it.get('member')}: {it['evidence']}" for it in found}
 
     def holders(self) -> list[Member]:
+        # A failover can be so quick that a member still serves its page of metrics from before the hold.
+        time.sleep(METRICS_PAGE_AGE_SECONDS_MAX)
         return [member for member in self.members if metric(member, "kvorum_witness_held")]
 
     def wait_whole(self) -> None:
