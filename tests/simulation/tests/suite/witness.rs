@@ -26,7 +26,7 @@ fn nothing_is_wrong_in_any_seed_with_a_witness() {
 /// In this seed, a holder resigns with an entry that its peer lacks. The witness then needs that former holder.
 #[test]
 fn the_judges_expect_no_vote_for_a_member_that_is_behind_a_resigned_holder() {
-    let outcome = Plan::draw_witness(935).run();
+    let outcome = Plan::draw_witness(1091).run();
     assert!(!outcome.has_failed(), "{outcome}");
     assert!(
         outcome.faults.contains_key("witness: holder resigned"),
