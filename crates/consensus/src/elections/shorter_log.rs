@@ -6,7 +6,8 @@
 //! itself in term 8, and so on.
 //!
 //! So a candidate that has seen a longer log uses pre-vote until it knows a leader. Its term then rises only if a quorum would elect it,
-//! and the member with the longer log can overtake it. If that member dies instead, the pre-vote succeeds without an extra delay.
+//! and the member with the longer log can overtake it. If that member dies instead, the pre-vote succeeds after openraft's usual
+//! delay for a shorter log, which is two election timeouts.
 
 use std::sync::Arc;
 
