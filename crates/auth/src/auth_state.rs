@@ -7,6 +7,8 @@ use imbl::OrdMap;
 use crate::ROOT;
 use crate::error::AuthError;
 use crate::permission::Permission;
+use crate::privilege::Privilege;
+use crate::role::Role;
 use crate::spans::Spans;
 use crate::user::{Grants, Secret, User};
 
@@ -25,8 +27,7 @@ pub struct AuthState {
     pub(crate) is_enabled: bool,
     pub(crate) revision: u64,
     pub(crate) users: OrdMap<Arc<str>, Arc<User>>,
-    /// The permissions of each role, sorted by key. No two are for the same key or range.
-    pub(crate) roles: OrdMap<Arc<str>, Arc<Vec<Permission>>>,
+    pub(crate) roles: OrdMap<Arc<str>, Arc<Role>>,
     /// The key that signs tokens. `None` until the first token is needed.
     pub(crate) token_key: Option<Secret>,
     /// The memory that all of it takes, roughly.
@@ -154,12 +155,23 @@ impl AuthState {
 
     /// The permissions of the role with this name, sorted by key.
     pub fn role(&self, name: &str) -> Option<&[Permission]> {
-        self.roles.get(name).map(|permissions| permissions.as_slice())
+        self.roles.get(name).map(|role| role.permissions.as_slice())
     }
 
     /// All roles with their permissions, sorted by name.
     pub fn roles(&self) -> impl Iterator<Item = (&str, &[Permission])> {
-        self.roles.iter().map(|(name, permissions)| (name.as_ref(), permissions.as_slice()))
+        self.roles.iter().map(|(name, role)| (name.as_ref(), role.permissions.as_slice()))
+    }
+
+    /// The privileges of the role with this name. A role that does not exist has none.
+    pub fn privileges(&self, role: &str) -> impl Iterator<Item = Privilege> {
+        self.roles.get(role).into_iter().flat_map(|role| role.privileges.iter().copied())
+    }
+
+    /// The names of the roles that have a privilege, sorted.
+    pub fn privileged_roles(&self) -> impl Iterator<Item = &str> {
+        let roles = self.roles.iter().filter(|(_, role)| !role.privileges.is_empty());
+        roles.map(|(name, _)| name.as_ref())
     }
 
     /// The keys that the user of a request may read and write. An error if there is no such user, or if the auth state has
@@ -197,10 +209,19 @@ impl AuthState {
         }
     }
 
+    /// Returns an error unless the user has the role `root`, or a role with this privilege. The errors are those of
+    /// [`AuthState::check_root`].
+    pub fn check_privilege(&self, user: &str, privilege: Privilege) -> Result<(), AuthError> {
+        let Err(denied) = self.check_root(user) else { return Ok(()) };
+        let roles = self.user(user).map(User::roles).unwrap_or_default();
+        let is_granted = roles.iter().any(|role| self.privileges(role).any(|it| it == privilege));
+        if is_granted { Ok(()) } else { Err(denied) }
+    }
+
     fn compile(&self, user: &User) -> Grants {
         let permissions = || {
             let roles = user.roles.iter().filter(|role| role.as_ref() != ROOT);
-            roles.filter_map(|role| self.roles.get(role)).flat_map(|permissions| permissions.iter())
+            roles.filter_map(|role| self.roles.get(role)).flat_map(|role| &role.permissions)
         };
         Grants {
             read: Spans::union(permissions().filter(|permission| permission.access.reads())),

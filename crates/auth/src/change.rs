@@ -8,10 +8,9 @@ use crate::ROOT;
 use crate::auth_state::{AUTH_STATE_BYTES_MAX, AuthState};
 use crate::error::AuthError;
 use crate::permission::Permission;
+use crate::privilege::Privilege;
+use crate::role::Role;
 use crate::user::{Secret, User};
-
-/// The memory that a role without a name and permissions takes, roughly.
-const ROLE_BYTES: usize = 128;
 
 /// A change of the auth state.
 #[derive(Clone, Debug)]
@@ -117,6 +116,27 @@ impl AuthState {
         }
     }
 
+    /// Gives a role a privilege. Changes nothing if the role has it already.
+    ///
+    /// Privileges are no variants of [`Change`], because released programs can match that enum exhaustively.
+    pub fn grant_privilege(&mut self, role: &str, privilege: Privilege) -> Result<(), AuthError> {
+        let mut changed = self.copy_of_role(role)?;
+        if changed.privileges.insert(privilege) {
+            self.replace_role(role, changed);
+        }
+        Ok(())
+    }
+
+    /// Takes a privilege from a role.
+    pub fn revoke_privilege(&mut self, role: &str, privilege: Privilege) -> Result<(), AuthError> {
+        let mut changed = self.copy_of_role(role)?;
+        if !changed.privileges.remove(&privilege) {
+            return Err(AuthError::PermissionNotGranted);
+        }
+        self.replace_role(role, changed);
+        Ok(())
+    }
+
     fn enable(&mut self) -> Result<(), AuthError> {
         if !self.is_enabled {
             let root = self.users.get(ROOT).ok_or(AuthError::NoRootUser)?;
@@ -214,7 +234,7 @@ impl AuthState {
         if self.roles.contains_key(name.as_str()) {
             return Err(AuthError::RoleExists);
         }
-        self.take(role_bytes(&name, &[]))?;
+        self.take(Role::default().bytes(&name))?;
         self.roles.insert(name.into(), Arc::default());
         self.revision += 1;
         Ok(())
@@ -224,8 +244,8 @@ impl AuthState {
         if self.is_enabled && name == ROOT {
             return Err(AuthError::InvalidManagement);
         }
-        let permissions = self.roles.remove(name).ok_or(AuthError::UnknownRole)?;
-        self.bytes = self.bytes.saturating_sub(role_bytes(name, &permissions));
+        let role = self.roles.remove(name).ok_or(AuthError::UnknownRole)?;
+        self.bytes = self.bytes.saturating_sub(role.bytes(name));
         self.change_users_with(name, |user| {
             if let Ok(place) = user.place_of(name) {
                 user.roles.remove(place);
@@ -239,18 +259,16 @@ impl AuthState {
         if !permission.has_keys() {
             return Err(AuthError::InvalidManagement);
         }
-        let permissions = self.roles.get(role).ok_or(AuthError::UnknownRole)?;
-        let key = &permission.key;
-        let range_end = &permission.range_end;
-        let found = permissions.iter().position(|one| one.is_for(key, range_end));
-        let mut changed = Vec::clone(permissions);
-        match found.and_then(|place| changed.get_mut(place)) {
+        let mut changed = self.copy_of_role(role)?;
+        let permissions = &mut changed.permissions;
+        match permissions.iter_mut().find(|one| one.is_for(&permission.key, &permission.range_end))
+        {
             Some(found) => found.access = permission.access,
             None => {
                 self.take(permission.bytes())?;
                 // Behind all others with the same key, as etcd sorts them.
-                let place = changed.partition_point(|one| one.key <= permission.key);
-                changed.insert(place, permission);
+                let place = permissions.partition_point(|one| one.key <= permission.key);
+                permissions.insert(place, permission);
             }
         }
         self.replace_role(role, changed);
@@ -258,18 +276,20 @@ impl AuthState {
     }
 
     fn revoke(&mut self, role: &str, key: &[u8], range_end: &[u8]) -> Result<(), AuthError> {
-        let permissions = self.roles.get(role).ok_or(AuthError::UnknownRole)?;
-        let found = permissions.iter().position(|one| one.is_for(key, range_end));
-        let place = found.ok_or(AuthError::PermissionNotGranted)?;
-        let mut changed = Vec::clone(permissions);
-        let revoked = changed.remove(place);
+        let mut changed = self.copy_of_role(role)?;
+        let found = changed.permissions.iter().position(|one| one.is_for(key, range_end));
+        let revoked = changed.permissions.remove(found.ok_or(AuthError::PermissionNotGranted)?);
         self.bytes = self.bytes.saturating_sub(revoked.bytes());
         self.replace_role(role, changed);
         Ok(())
     }
 
-    fn replace_role(&mut self, role: &str, permissions: Vec<Permission>) {
-        self.roles.insert(role.into(), Arc::new(permissions));
+    fn copy_of_role(&self, name: &str) -> Result<Role, AuthError> {
+        self.roles.get(name).map(|role| Role::clone(role)).ok_or(AuthError::UnknownRole)
+    }
+
+    fn replace_role(&mut self, role: &str, changed: Role) {
+        self.roles.insert(role.into(), Arc::new(changed));
         self.change_users_with(role, |_| {});
         self.revision += 1;
     }
@@ -297,9 +317,4 @@ impl AuthState {
         self.bytes = sum;
         Ok(())
     }
-}
-
-/// The memory that a role takes, roughly, and on every machine and in every version alike.
-pub(crate) fn role_bytes(name: &str, permissions: &[Permission]) -> usize {
-    ROLE_BYTES + name.len() + permissions.iter().map(Permission::bytes).sum::<usize>()
 }

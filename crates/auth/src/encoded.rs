@@ -1,15 +1,21 @@
 //! The encoding of the auth state in checkpoints, a protobuf message drawn in `docs/formats/auth.md`.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use prost::Message;
 
 use crate::auth_state::AuthState;
 use crate::parts::{Parts, UserPart};
 use crate::permission::{Access, Permission};
+use crate::privilege::Privilege;
 use crate::user::Secret;
 
-/// The format version written, and the only one known.
+/// The format version of an auth state without privileges, which every release with users reads.
 const FORMAT_VERSION: u32 = 1;
+
+/// The format version of an auth state with privileges. Older releases refuse it, and so do not drop the privileges silently.
+const FORMAT_VERSION_WITH_PRIVILEGES: u32 = 2;
 
 /// The reason why an encoded auth state was refused.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
@@ -18,12 +24,14 @@ pub enum DecodeError {
     #[error("users and roles cannot be decoded: {0}")]
     Malformed(#[from] prost::DecodeError),
     /// A newer version wrote them.
-    #[error("users and roles have unsupported format version {found}, expected {FORMAT_VERSION}")]
+    #[error(
+        "users and roles have unsupported format version {found}, expected {FORMAT_VERSION} or {FORMAT_VERSION_WITH_PRIVILEGES}"
+    )]
     UnknownFormatVersion {
         /// The version found.
         found: u32,
     },
-    /// A permission allows something unknown.
+    /// A permission or a privilege allows something unknown.
     #[error("a permission has an unknown kind: {found}")]
     UnknownAccess {
         /// The number found.
@@ -65,6 +73,8 @@ struct EncodedRole {
     name: String,
     #[prost(message, repeated, tag = "2")]
     permissions: Vec<EncodedPermission>,
+    #[prost(int32, repeated, tag = "3")]
+    privileges: Vec<i32>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -89,9 +99,14 @@ impl AuthState {
         let roles = self.roles().map(|(name, permissions)| EncodedRole {
             name: name.to_owned(),
             permissions: permissions.iter().map(EncodedPermission::from).collect(),
+            privileges: self.privileges(name).map(Privilege::number).collect(),
         });
+        let format_version = match self.privileged_roles().next() {
+            None => FORMAT_VERSION,
+            Some(_) => FORMAT_VERSION_WITH_PRIVILEGES,
+        };
         let encoded = EncodedAuthState {
-            format_version: FORMAT_VERSION,
+            format_version,
             is_enabled: self.is_enabled,
             revision: self.revision,
             users: users.collect(),
@@ -104,7 +119,7 @@ impl AuthState {
     /// Decodes an auth state that came from a disk or from another member.
     pub fn decode(bytes: &[u8]) -> Result<AuthState, DecodeError> {
         let encoded = EncodedAuthState::decode(bytes)?;
-        if encoded.format_version != FORMAT_VERSION {
+        if !matches!(encoded.format_version, FORMAT_VERSION | FORMAT_VERSION_WITH_PRIVILEGES) {
             return Err(DecodeError::UnknownFormatVersion { found: encoded.format_version });
         }
         let mut parts = Parts {
@@ -112,7 +127,12 @@ impl AuthState {
             revision: encoded.revision,
             ..Parts::default()
         };
-        for EncodedRole { name, permissions } in encoded.roles {
+        let mut privileges_by_role = Vec::new();
+        for EncodedRole { name, permissions, privileges } in encoded.roles {
+            let privileges = privileges.into_iter().map(|found| {
+                Privilege::from_number(found).ok_or(DecodeError::UnknownAccess { found })
+            });
+            privileges_by_role.push((name.clone(), privileges.collect::<Result<_, _>>()?));
             let permissions = permissions.into_iter().map(Permission::try_from);
             parts.roles.push((name, permissions.collect::<Result<_, _>>()?));
         }
@@ -121,6 +141,11 @@ impl AuthState {
             parts.users.push(UserPart { name, password, roles, since });
         }
         let mut auth_state = parts.join();
+        for (name, privileges) in privileges_by_role {
+            if let Some(role) = auth_state.roles.get_mut(name.as_str()) {
+                Arc::make_mut(role).privileges = privileges;
+            }
+        }
         auth_state.token_key = encoded.token_key.map(Secret::new);
         Ok(auth_state)
     }

@@ -31,6 +31,9 @@
 //! allows: permissions of several roles add up, also where a request needs a range that only all of them together cover.
 //! The role `root` allows everything and needs no permissions.
 //!
+//! A role may also have **privileges**, which etcd does not have. A [`Privilege`] allows a few administrative calls that
+//! otherwise need the role `root`. For example, the user of a nightly snapshot needs only [`Privilege::Backup`].
+//!
 //! Every change of users, roles and permissions raises the **auth revision**. A request carries the revision under which
 //! it was admitted. If the auth state has changed before it is applied, it is refused as old, and admitted again or not.
 //!
@@ -42,6 +45,8 @@
 
 mod error;
 mod permission;
+mod privilege;
+mod role;
 mod spans;
 
 mod auth_state;
@@ -61,6 +66,7 @@ pub use encoded::DecodeError;
 pub use error::AuthError;
 pub use parts::{Parts, UserPart};
 pub use permission::{Access, Permission};
+pub use privilege::Privilege;
 pub use user::{Secret, User};
 
 /// The name of the role that allows everything, and of the user that must have it before authentication is enabled.

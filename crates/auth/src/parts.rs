@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use crate::ROOT;
 use crate::auth_state::{AUTH_STATE_BYTES_MAX, AuthState};
-use crate::change::role_bytes;
 use crate::error::AuthError;
 use crate::permission::Permission;
+use crate::role::Role;
 use crate::user::{Secret, User};
 
 /// Users and roles as a disk or another program holds them.
@@ -45,8 +45,9 @@ impl Parts {
         };
         for (name, mut permissions) in self.roles {
             permissions.sort_by(|a, b| a.key.cmp(&b.key));
-            auth_state.bytes = auth_state.bytes.saturating_add(role_bytes(&name, &permissions));
-            auth_state.roles.insert(name.into(), Arc::new(permissions));
+            let role = Role { permissions, ..Role::default() };
+            auth_state.bytes = auth_state.bytes.saturating_add(role.bytes(&name));
+            auth_state.roles.insert(name.into(), Arc::new(role));
         }
         for UserPart { name, password, roles, since } in self.users {
             let mut user = User::new(password, since);

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kvorum_auth::{
     AUTH_STATE_BYTES_MAX, Access, AuthError, AuthState, Change, Claim, DecodeError, Permission,
-    Secret,
+    Privilege, Secret,
 };
 use kvorum_random::Random;
 
@@ -382,4 +382,47 @@ fn random_changes_agree_with_a_plain_model() {
             }
         }
     }
+}
+
+#[test]
+fn a_privilege_belongs_to_the_users_of_its_role_and_ends_with_the_role() {
+    let mut auth_state = enabled();
+    let denied = Err(AuthError::PermissionDenied);
+    assert_eq!(auth_state.check_privilege("root", Privilege::Backup), Ok(()));
+    assert_eq!(auth_state.check_privilege("ada", Privilege::Backup), denied);
+    assert_eq!(auth_state.grant_privilege("typo", Privilege::Backup), Err(AuthError::UnknownRole));
+    let not_granted = auth_state.revoke_privilege("app", Privilege::Backup);
+    assert_eq!(not_granted, Err(AuthError::PermissionNotGranted));
+
+    let revision = auth_state.revision();
+    for _ in 0..2 {
+        auth_state.grant_privilege("app", Privilege::Backup).unwrap();
+        assert_eq!(auth_state.revision(), revision + 1);
+    }
+    auth_state.apply(grant("app", Access::Read, "k", "")).unwrap();
+    auth_state.apply(revoke("app", "k", "")).unwrap();
+    assert_eq!(auth_state.check_privilege("ada", Privilege::Backup), Ok(()));
+    assert_eq!(auth_state.check_privilege("ada", Privilege::Monitor), denied);
+    assert_eq!(auth_state.check_root("ada"), denied);
+
+    auth_state.apply(Change::DeleteRole { name: "app".to_owned() }).unwrap();
+    auth_state.apply(add_role("app")).unwrap();
+    auth_state.apply(grant_role("ada", "app")).unwrap();
+    assert_eq!(auth_state.check_privilege("ada", Privilege::Backup), denied);
+}
+
+#[test]
+fn only_an_auth_state_with_privileges_has_format_version_2() {
+    let mut auth_state = auth_state([add_role("r")]);
+    assert_eq!(auth_state.encode().as_ref(), b"\x08\x01\x18\x02\x2a\x03\x0a\x01r");
+    for privilege in Privilege::ALL {
+        auth_state.grant_privilege("r", privilege).unwrap();
+    }
+    let pinned = b"\x08\x02\x18\x05\x2a\x08\x0a\x01r\x1a\x03\x01\x02\x03";
+    assert_eq!(auth_state.encode().as_ref(), pinned);
+    let decoded = AuthState::decode(pinned).unwrap();
+    assert_eq!(decoded.privileges("r").collect::<Vec<_>>(), Privilege::ALL);
+
+    let unknown = AuthState::decode(b"\x08\x02\x2a\x06\x0a\x01r\x1a\x01\x09");
+    assert_eq!(unknown.unwrap_err(), DecodeError::UnknownAccess { found: 9 });
 }
