@@ -6,16 +6,17 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kvorum_auth::{Access, AuthError, AuthState, Change, Claim, Permission, Secret};
+use kvorum_auth::{Access, AuthError, AuthState, Change, Claim, Permission, Privilege, Secret};
 use kvorum_lease::{LeaseView, Table};
+use kvorum_proto::api::etcdserverpb::AlarmRequest;
 use kvorum_proto::entry::auth_change::Change as EncodedChange;
-use kvorum_proto::entry::{AuthChange, AuthPermission, Command, CommandKind};
+use kvorum_proto::entry::{AuthChange, AuthPermission, AuthPrivilege, Command, CommandKind};
 use kvorum_proto::wire::{DeleteRangeRequest, LeaseRevokeRequest, PutRequest, TxnRequest};
 use kvorum_types::LeaseId;
 use prost::Message;
 
 use crate::command_error::CommandError;
-use crate::permission::Permissions;
+use crate::permission::{Permissions, check_alarm_change};
 
 /// The `auth_revision` of a command without a user that the member proposes for itself. It needs no permission.
 pub const OWN_REVISION: u64 = u64::MAX;
@@ -83,11 +84,17 @@ pub(crate) fn check(
             let LeaseRevokeRequest { id } = LeaseRevokeRequest::decode(request())?;
             permissions()?.check_lease_write(LeaseId(id))?;
         }
-        CommandKind::Compaction
-        | CommandKind::Alarm
-        | CommandKind::Downgrade
-        | CommandKind::Quota
-        | CommandKind::Auth => auth_state.check_root(&command.user)?,
+        CommandKind::Compaction => {
+            auth_state.check_privilege(&command.user, Privilege::Maintain)?
+        }
+        CommandKind::Alarm => {
+            // A request that cannot be decoded disarms nothing, and so needs the role `root`.
+            let request = AlarmRequest::decode(request()).unwrap_or_default();
+            check_alarm_change(auth_state, &command.user, &request)?;
+        }
+        CommandKind::Downgrade | CommandKind::Quota | CommandKind::Auth => {
+            auth_state.check_root(&command.user)?;
+        }
         // Only members propose these. Clients ask for changes of members, which are checked when the request arrives.
         CommandKind::Unspecified
         | CommandKind::MemberAttributes
@@ -108,20 +115,20 @@ fn is_own(command: &Command) -> bool {
     command.auth_revision == OWN_REVISION && command.user.is_empty()
 }
 
-/// Changes users, roles or permissions.
+/// Changes users, roles, permissions or privileges.
 pub(crate) fn apply(auth_state: &mut Arc<AuthState>, request: Bytes) -> Result<(), Refused> {
-    let change = AuthChange::decode(request)?.change.and_then(change_of);
-    let change = change.ok_or(Refused::Malformed)?;
+    let change = AuthChange::decode(request)?.change.ok_or(Refused::Malformed)?;
     // A clone shares everything that does not change. Readers keep the auth state that they have.
     let mut changed = AuthState::clone(auth_state);
-    changed.apply(change)?;
+    apply_to(&mut changed, change)?;
     *auth_state = Arc::new(changed);
     Ok(())
 }
 
-fn change_of(encoded: EncodedChange) -> Option<Change> {
+fn apply_to(auth_state: &mut AuthState, encoded: EncodedChange) -> Result<(), Refused> {
     let secret = |bytes: Bytes| Secret::new(Bytes::copy_from_slice(&bytes));
-    Some(match encoded {
+    let known = |privilege| Privilege::from_number(privilege).ok_or(Refused::Malformed);
+    let change = match encoded {
         EncodedChange::Enable(_) => Change::Enable,
         EncodedChange::Disable(_) => Change::Disable,
         EncodedChange::AddUser(user) => {
@@ -136,7 +143,7 @@ fn change_of(encoded: EncodedChange) -> Option<Change> {
         EncodedChange::AddRole(name) => Change::AddRole { name },
         EncodedChange::DeleteRole(name) => Change::DeleteRole { name },
         EncodedChange::GrantPermission(AuthPermission { role, access, key, range_end }) => {
-            let access = Access::from_number(access)?;
+            let access = Access::from_number(access).ok_or(Refused::Malformed)?;
             // Copied, so that a key does not keep its whole entry in memory.
             let key = Bytes::copy_from_slice(&key);
             let range_end = Bytes::copy_from_slice(&range_end);
@@ -146,7 +153,14 @@ fn change_of(encoded: EncodedChange) -> Option<Change> {
             Change::RevokePermission { role, key, range_end }
         }
         EncodedChange::TokenKey(key) => Change::SetTokenKey { key: secret(key) },
-    })
+        EncodedChange::GrantPrivilege(AuthPrivilege { role, privilege }) => {
+            return Ok(auth_state.grant_privilege(&role, known(privilege)?)?);
+        }
+        EncodedChange::RevokePrivilege(AuthPrivilege { role, privilege }) => {
+            return Ok(auth_state.revoke_privilege(&role, known(privilege)?)?);
+        }
+    };
+    Ok(auth_state.apply(change)?)
 }
 
 #[cfg(test)]
@@ -155,8 +169,10 @@ mod tests {
 
     use kvorum_disk::{Disk, FaultyDisk};
     use kvorum_mvcc as mvcc;
+    use kvorum_proto::api::etcdserverpb::AlarmType;
+    use kvorum_proto::api::etcdserverpb::alarm_request::AlarmAction;
     use kvorum_proto::entry::{AuthAddUser, AuthEnable, AuthUserRole, Batch, Entry};
-    use kvorum_proto::wire::LeaseGrantRequest;
+    use kvorum_proto::wire::{CompactionRequest, LeaseGrantRequest};
     use kvorum_types::{ClusterId, Incarnation, MemberId, Position};
 
     use super::*;
@@ -236,6 +252,11 @@ mod tests {
             self.change(EncodedChange::Enable(AuthEnable {}));
         }
 
+        fn grant_to_app(&mut self, privilege: Privilege) {
+            let grant = AuthPrivilege { role: "app".to_owned(), privilege: privilege.number() };
+            self.change(EncodedChange::GrantPrivilege(grant));
+        }
+
         fn auth_state(&self) -> Arc<AuthState> {
             self.opened.machine.reader().auth().state()
         }
@@ -302,6 +323,37 @@ mod tests {
         let change = AuthChange { change: Some(EncodedChange::DeleteUser("bob".to_owned())) };
         let by_ada = by("ada", revision, CommandKind::Auth, &change);
         assert_eq!(member.apply(by_ada), denied(AuthError::PermissionDenied));
+    }
+
+    #[test]
+    fn the_privilege_maintain_compacts_and_disarms_nospace_and_does_nothing_else() {
+        let mut member = Restartable::new();
+        member.add_users();
+        member.apply(own(CommandKind::Put, &put("b", 0))).unwrap();
+        let denied = Err(CommandError::Auth(AuthError::PermissionDenied));
+        let compaction = CompactionRequest { revision: 2, ..CompactionRequest::default() };
+        let compaction = by("ada", 1, CommandKind::Compaction, &compaction);
+        member.grant_to_app(Privilege::Monitor);
+        member.grant_to_app(Privilege::Backup);
+        assert_eq!(member.apply(compaction.clone()), denied);
+
+        member.grant_to_app(Privilege::Maintain);
+        member.checkpoint();
+        let mut member = member.restart();
+        assert_eq!(member.apply(compaction), Ok(()));
+        for (action, alarm, expected) in [
+            (AlarmAction::Deactivate, AlarmType::Nospace, Ok(())),
+            (AlarmAction::Deactivate, AlarmType::Corrupt, denied.clone()),
+            (AlarmAction::Activate, AlarmType::Nospace, denied.clone()),
+            (AlarmAction::Activate, AlarmType::Corrupt, denied.clone()),
+        ] {
+            let request = AlarmRequest { action: action.into(), member_id: 0, alarm: alarm.into() };
+            let outcome = member.apply(by("ada", 1, CommandKind::Alarm, &request));
+            assert_eq!(outcome, expected, "{action:?} {alarm:?}");
+        }
+        let revoke = AuthPrivilege { role: "app".to_owned(), privilege: 1 };
+        let revoke = AuthChange { change: Some(EncodedChange::RevokePrivilege(revoke)) };
+        assert_eq!(member.apply(by("ada", 1, CommandKind::Auth, &revoke)), denied);
     }
 
     /// Regression test for etcd issues 14571 and 14409, where a restarted member did not know its users.

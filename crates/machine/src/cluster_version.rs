@@ -9,6 +9,7 @@
 //! | 1 | 0.2.0 | the commands RAISE_LEVEL and AUTH, the cluster version in the metadata, users and roles, transactions nested deeper than 48 |
 //! | 2 | 0.3.0 | the commands MEMBER_OBSERVE and QUOTA; the peer messages of reversed connections, repairs, joins and reports, and records of first starts |
 //! | 3 | 0.4.0 | a witness in the Raft configuration |
+//! | 4 | 0.5.0 | privileges of roles |
 //!
 //! The version that a cluster uses is part of the replicated state. It starts at 0 and is raised by the command
 //! RAISE_LEVEL, which is proposed when a newer command is first needed and every member has announced support for it.
@@ -17,20 +18,27 @@
 //! A new command or message gets the newest cluster version here; the first one after a release starts a new one. The
 //! compiler asks for the cluster version of each new kind.
 
-use kvorum_proto::entry::CommandKind;
+use bytes::Bytes;
+use kvorum_auth::AuthState;
+use kvorum_proto::entry::auth_change::Change;
+use kvorum_proto::entry::{AuthChange, CommandKind};
 use kvorum_proto::peer::message::Body;
 use kvorum_proto::wire::TxnRequest;
 use kvorum_proto::wire::request_op::Request;
+use prost::Message;
 
 /// The newest cluster version that this release supports.
-pub const CLUSTER_VERSION_MAX: u32 = 3;
+pub const CLUSTER_VERSION_MAX: u32 = 4;
 
 /// The cluster version that first supports a witness.
 pub const WITNESS_VERSION: u32 = 3;
 
+/// The cluster version that first supports privileges of roles.
+pub const PRIVILEGES_VERSION: u32 = 4;
+
 /// The first release that supports each cluster version, starting with 0.
 const FIRST_VERSIONS: [&str; CLUSTER_VERSION_MAX as usize + 1] =
-    ["0.1.0", "0.2.0", "0.3.0", "0.4.0"];
+    ["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0"];
 
 /// The first release that supports a cluster version. For an unknown one this is the current release.
 pub fn first_version(cluster_version: u32) -> &'static str {
@@ -59,6 +67,28 @@ pub fn of_command(kind: CommandKind) -> u32 {
         | CommandKind::Downgrade => 0,
         CommandKind::RaiseLevel | CommandKind::Auth => 1,
         CommandKind::MemberObserve | CommandKind::Quota => 2,
+    }
+}
+
+/// The cluster version that a command needs: that of its kind, or a later one for a change of privileges.
+pub fn of_request(kind: CommandKind, request: &Bytes) -> u32 {
+    if kind != CommandKind::Auth {
+        return of_command(kind);
+    }
+    match AuthChange::decode(request.clone()).ok().and_then(|request| request.change) {
+        Some(Change::GrantPrivilege(_) | Change::RevokePrivilege(_)) => PRIVILEGES_VERSION,
+        _ => of_command(kind),
+    }
+}
+
+/// The cluster version that a cluster with these users and roles needs.
+pub fn of_auth_state(auth_state: &AuthState) -> u32 {
+    if auth_state.privileged_roles().next().is_some() {
+        PRIVILEGES_VERSION
+    } else if auth_state.is_untouched() {
+        0
+    } else {
+        of_command(CommandKind::Auth)
     }
 }
 

@@ -9,12 +9,16 @@
 //! | a transaction | all that its comparisons and operations need, in both branches and in nested transactions |
 //! | revoking or renewing a lease | writing every key attached to it |
 //! | a lease's keys | reading each of them |
+//! | disarming the alarm NOSPACE | the privilege `maintain`, which etcd does not have |
+//! | any other change of an alarm | the role `root` |
 //!
 //! These checks run when a request arrives, and again when it is applied. The check of a lease does not visit its keys: it
 //! takes one search for each of the user's ranges that holds some of them.
 
-use kvorum_auth::{AuthError, KeyAccess};
+use kvorum_auth::{AuthError, AuthState, KeyAccess, Privilege};
 use kvorum_lease::LeaseView;
+use kvorum_proto::api::etcdserverpb::alarm_request::AlarmAction;
+use kvorum_proto::api::etcdserverpb::{AlarmRequest, AlarmType};
 use kvorum_proto::wire::request_op::Request;
 use kvorum_proto::wire::{DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest};
 use kvorum_types::LeaseId;
@@ -96,6 +100,23 @@ impl<L: Fn() -> LeaseView> Permissions<'_, L> {
         }
         let leases = (self.leases)();
         self.key_access.check_read_all(|from| leases.first_key_from(lease, from))
+    }
+}
+
+/// Checks a request that raises or disarms an alarm.
+///
+/// The privilege `maintain` only disarms NOSPACE. Raising an alarm would stop writes, and CORRUPT guards wrong data or fences a
+/// live migration.
+pub fn check_alarm_change(
+    auth_state: &AuthState,
+    user: &str,
+    request: &AlarmRequest,
+) -> Result<(), AuthError> {
+    match (request.action(), request.alarm()) {
+        (AlarmAction::Deactivate, AlarmType::Nospace) => {
+            auth_state.check_privilege(user, Privilege::Maintain)
+        }
+        _ => auth_state.check_root(user),
     }
 }
 

@@ -2,9 +2,9 @@
 
 pub use generated::{
     AuthAddUser, AuthChange, AuthChangePassword, AuthDisable, AuthEnable, AuthPermission,
-    AuthUserRole, Batch, Command, CommandKind, Downgrade, Entry, LeaseCheckpoint, LeaseCheckpoints,
-    LeaseExpire, LeaseRef, MemberAdd, MemberAttributes, MemberObserve, MemberPromote, MemberRemove,
-    MemberUpdate, Quota, QuotaChange, Quotas, RaiseLevel,
+    AuthPrivilege, AuthUserRole, Batch, Command, CommandKind, Downgrade, Entry, LeaseCheckpoint,
+    LeaseCheckpoints, LeaseExpire, LeaseRef, MemberAdd, MemberAttributes, MemberObserve,
+    MemberPromote, MemberRemove, MemberUpdate, Quota, QuotaChange, Quotas, RaiseLevel,
 };
 pub use generated::{auth_change, quota_change};
 

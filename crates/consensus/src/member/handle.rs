@@ -77,7 +77,7 @@ impl<E: Environment> Member<E> {
             return Ok(Reply::LevelRaised.into());
         }
         // Older releases cannot apply newer kinds of commands, so the cluster version is raised first.
-        let version = cluster_version::of_command(kind);
+        let version = cluster_version::of_request(kind, &request);
         if version > 0 {
             writer.raise_version(version).await?;
         }

@@ -184,12 +184,11 @@ fn initial_contents(
     let has_leases_or_users = !leases.view().is_empty() || !auth.is_untouched();
     state.lease_index = has_leases_or_users.then_some(RESTORED_AT.index);
     state.quotas = initial.quotas();
-    // Versions that do not know users or quotas must not join.
-    let used =
-        [(CommandKind::Auth, !auth.is_untouched()), (CommandKind::Quota, !state.quotas.is_empty())];
-    let used = used.into_iter().filter(|(_, is_used)| *is_used);
-    if let Some(level) = used.map(|(kind, _)| cluster_version::of_command(kind)).max() {
-        state.cluster_version = level;
+    // Releases that do not know users, privileges or quotas must not join.
+    let for_quotas =
+        if state.quotas.is_empty() { 0 } else { cluster_version::of_command(CommandKind::Quota) };
+    state.cluster_version = cluster_version::of_auth_state(&auth).max(for_quotas);
+    if state.cluster_version > 0 {
         state.first_version = cluster_version::first_version(state.cluster_version).into();
     }
     let revisions = Revisions { revision, compact_revision, deletions_after: compact_revision };

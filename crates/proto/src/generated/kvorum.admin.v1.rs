@@ -1551,7 +1551,7 @@ pub mod doctor_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Both calls need the role root, and no leader.
+    /// Both calls need the privilege monitor, and no leader.
     #[derive(Debug, Clone)]
     pub struct DoctorClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -1715,7 +1715,7 @@ pub mod doctor_server {
             tonic::Status,
         >;
     }
-    /// Both calls need the role root, and no leader.
+    /// Both calls need the privilege monitor, and no leader.
     #[derive(Debug)]
     pub struct DoctorServer<T> {
         inner: Arc<T>,
@@ -1929,7 +1929,7 @@ pub mod examination_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// The facts behind the findings, for a client that asks all members itself. Both calls need the role root, and no leader.
+    /// The facts behind the findings, for a client that asks all members itself. Both calls need the privilege monitor, and no leader.
     #[derive(Debug, Clone)]
     pub struct ExaminationClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -2084,7 +2084,7 @@ pub mod examination_server {
             request: tonic::Request<super::DetailsRequest>,
         ) -> std::result::Result<tonic::Response<super::DetailsResponse>, tonic::Status>;
     }
-    /// The facts behind the findings, for a client that asks all members itself. Both calls need the role root, and no leader.
+    /// The facts behind the findings, for a client that asks all members itself. Both calls need the privilege monitor, and no leader.
     #[derive(Debug)]
     pub struct ExaminationServer<T> {
         inner: Arc<T>,
@@ -3676,7 +3676,7 @@ pub mod leases_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Counts the leases by the user that was granted them. A user without the role root gets only its own.
+        /// Counts the leases by the user that was granted them. A user without the privilege monitor gets only its own.
         pub async fn count(
             &mut self,
             request: impl tonic::IntoRequest<super::CountLeasesRequest>,
@@ -3716,7 +3716,7 @@ pub mod leases_server {
     /// Generated trait containing gRPC methods that should be implemented for use with LeasesServer.
     #[async_trait]
     pub trait Leases: std::marker::Send + std::marker::Sync + 'static {
-        /// Counts the leases by the user that was granted them. A user without the role root gets only its own.
+        /// Counts the leases by the user that was granted them. A user without the privilege monitor gets only its own.
         async fn count(
             &self,
             request: tonic::Request<super::CountLeasesRequest>,
@@ -3958,7 +3958,7 @@ pub mod location_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Any member answers. Both calls need the role root, and answer FAILED_PRECONDITION without a backup location.
+    /// Any member answers. Status needs the privilege monitor, and Save the privilege backup. Both answer FAILED_PRECONDITION without a backup location.
     #[derive(Debug, Clone)]
     pub struct LocationClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -4122,7 +4122,7 @@ pub mod location_server {
             tonic::Status,
         >;
     }
-    /// Any member answers. Both calls need the role root, and answer FAILED_PRECONDITION without a backup location.
+    /// Any member answers. Status needs the privilege monitor, and Save the privilege backup. Both answer FAILED_PRECONDITION without a backup location.
     #[derive(Debug)]
     pub struct LocationServer<T> {
         inner: Arc<T>,
@@ -4731,6 +4731,499 @@ pub mod migration_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GrantPrivilegeRequest {
+    #[prost(string, tag = "1")]
+    pub role: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub privilege: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GrantPrivilegeResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RevokePrivilegeRequest {
+    #[prost(string, tag = "1")]
+    pub role: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub privilege: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RevokePrivilegeResponse {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListPrivilegesRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListPrivilegesResponse {
+    /// Sorted by name.
+    #[prost(message, repeated, tag = "1")]
+    pub roles: ::prost::alloc::vec::Vec<RolePrivileges>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RolePrivileges {
+    #[prost(string, tag = "1")]
+    pub role: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "2")]
+    pub privileges: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Generated client implementations.
+pub mod privileges_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// A privilege is named "monitor", "maintain" or "backup".
+    #[derive(Debug, Clone)]
+    pub struct PrivilegesClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    #[cfg(feature = "transport")]
+    impl PrivilegesClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> PrivilegesClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> PrivilegesClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            PrivilegesClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Gives a role a privilege. Needs the role root. The first grant in a cluster raises the cluster version.
+        pub async fn grant(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GrantPrivilegeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GrantPrivilegeResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kvorum.admin.v1.Privileges/Grant",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kvorum.admin.v1.Privileges", "Grant"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Takes a privilege from a role. Needs the role root.
+        pub async fn revoke(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RevokePrivilegeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RevokePrivilegeResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kvorum.admin.v1.Privileges/Revoke",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kvorum.admin.v1.Privileges", "Revoke"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the roles that have privileges. A user without the role root gets only its own roles.
+        pub async fn list(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListPrivilegesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListPrivilegesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kvorum.admin.v1.Privileges/List",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kvorum.admin.v1.Privileges", "List"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod privileges_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with PrivilegesServer.
+    #[async_trait]
+    pub trait Privileges: std::marker::Send + std::marker::Sync + 'static {
+        /// Gives a role a privilege. Needs the role root. The first grant in a cluster raises the cluster version.
+        async fn grant(
+            &self,
+            request: tonic::Request<super::GrantPrivilegeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GrantPrivilegeResponse>,
+            tonic::Status,
+        >;
+        /// Takes a privilege from a role. Needs the role root.
+        async fn revoke(
+            &self,
+            request: tonic::Request<super::RevokePrivilegeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RevokePrivilegeResponse>,
+            tonic::Status,
+        >;
+        /// Lists the roles that have privileges. A user without the role root gets only its own roles.
+        async fn list(
+            &self,
+            request: tonic::Request<super::ListPrivilegesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListPrivilegesResponse>,
+            tonic::Status,
+        >;
+    }
+    /// A privilege is named "monitor", "maintain" or "backup".
+    #[derive(Debug)]
+    pub struct PrivilegesServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> PrivilegesServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for PrivilegesServer<T>
+    where
+        T: Privileges,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/kvorum.admin.v1.Privileges/Grant" => {
+                    #[allow(non_camel_case_types)]
+                    struct GrantSvc<T: Privileges>(pub Arc<T>);
+                    impl<
+                        T: Privileges,
+                    > tonic::server::UnaryService<super::GrantPrivilegeRequest>
+                    for GrantSvc<T> {
+                        type Response = super::GrantPrivilegeResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GrantPrivilegeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Privileges>::grant(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GrantSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kvorum.admin.v1.Privileges/Revoke" => {
+                    #[allow(non_camel_case_types)]
+                    struct RevokeSvc<T: Privileges>(pub Arc<T>);
+                    impl<
+                        T: Privileges,
+                    > tonic::server::UnaryService<super::RevokePrivilegeRequest>
+                    for RevokeSvc<T> {
+                        type Response = super::RevokePrivilegeResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RevokePrivilegeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Privileges>::revoke(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RevokeSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kvorum.admin.v1.Privileges/List" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListSvc<T: Privileges>(pub Arc<T>);
+                    impl<
+                        T: Privileges,
+                    > tonic::server::UnaryService<super::ListPrivilegesRequest>
+                    for ListSvc<T> {
+                        type Response = super::ListPrivilegesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListPrivilegesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Privileges>::list(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for PrivilegesServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "kvorum.admin.v1.Privileges";
+    impl<T> tonic::server::NamedService for PrivilegesServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 /// Bytes are the lengths of keys and values, whatever the disk holds.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Usage {
@@ -4928,7 +5421,8 @@ pub mod space_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Sums up the keys with a prefix by folder. Any user may ask, and only keys that it may read count.
+        /// Sums up the keys with a prefix by folder. Any user may ask. Without the privilege monitor, only keys that the
+        /// user may read count.
         pub async fn measure(
             &mut self,
             request: impl tonic::IntoRequest<super::MeasureRequest>,
@@ -4953,7 +5447,8 @@ pub mod space_client {
                 .insert(GrpcMethod::new("kvorum.admin.v1.Space", "Measure"));
             self.inner.unary(req, path, codec).await
         }
-        /// Sets the quota of a prefix, in place of any that it has. Needs the role root, as the next two do.
+        /// Sets the quota of a prefix, in place of any that it has. Needs the role root, as DeleteQuota does. ListQuotas needs
+        /// the privilege monitor.
         pub async fn set_quota(
             &mut self,
             request: impl tonic::IntoRequest<super::SetQuotaRequest>,
@@ -5042,12 +5537,14 @@ pub mod space_server {
     /// Generated trait containing gRPC methods that should be implemented for use with SpaceServer.
     #[async_trait]
     pub trait Space: std::marker::Send + std::marker::Sync + 'static {
-        /// Sums up the keys with a prefix by folder. Any user may ask, and only keys that it may read count.
+        /// Sums up the keys with a prefix by folder. Any user may ask. Without the privilege monitor, only keys that the
+        /// user may read count.
         async fn measure(
             &self,
             request: tonic::Request<super::MeasureRequest>,
         ) -> std::result::Result<tonic::Response<super::MeasureResponse>, tonic::Status>;
-        /// Sets the quota of a prefix, in place of any that it has. Needs the role root, as the next two do.
+        /// Sets the quota of a prefix, in place of any that it has. Needs the role root, as DeleteQuota does. ListQuotas needs
+        /// the privilege monitor.
         async fn set_quota(
             &self,
             request: tonic::Request<super::SetQuotaRequest>,

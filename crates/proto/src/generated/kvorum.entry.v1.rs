@@ -210,7 +210,7 @@ pub struct RaiseLevel {
 pub struct AuthChange {
     #[prost(
         oneof = "auth_change::Change",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14"
     )]
     pub change: ::core::option::Option<auth_change::Change>,
 }
@@ -249,6 +249,11 @@ pub mod auth_change {
         /// The key that signs tokens, if there is none yet.
         #[prost(bytes, tag = "12")]
         TokenKey(::prost::bytes::Bytes),
+        /// Supported from level 4 on.
+        #[prost(message, tag = "13")]
+        GrantPrivilege(super::AuthPrivilege),
+        #[prost(message, tag = "14")]
+        RevokePrivilege(super::AuthPrivilege),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -292,6 +297,15 @@ pub struct AuthPermission {
     /// Empty for a single key, one zero byte for all keys from `key` on.
     #[prost(bytes = "bytes", tag = "4")]
     pub range_end: ::prost::bytes::Bytes,
+}
+/// A privilege that a role gets or loses.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AuthPrivilege {
+    #[prost(string, tag = "1")]
+    pub role: ::prost::alloc::string::String,
+    /// 1 for monitor, 2 for maintain, 3 for backup.
+    #[prost(int32, tag = "2")]
+    pub privilege: i32,
 }
 /// The kind of a command. Numbers are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

@@ -60,7 +60,7 @@ pub struct Report {
     pub blocked_watchers: u64,
     #[prost(uint64, tag = "17")]
     pub unmended_records: u64,
-    /// The hashes at the last compactions, the oldest first.
+    /// The hashes at the last compactions, the oldest first. Only members get them: a view for a client has none.
     #[prost(message, repeated, tag = "18")]
     pub hashes: ::prost::alloc::vec::Vec<CompactionHash>,
     /// The compaction at which its data differed from that of the voters, or 0.
@@ -106,6 +106,38 @@ pub struct Report {
     /// Absent before version 0.5.0, and for a member without real files.
     #[prost(message, optional, tag = "35")]
     pub storage: ::core::option::Option<StorageState>,
+    /// Absent before version 0.5.0, which accepts no external identities.
+    #[prost(message, optional, tag = "36")]
+    pub external_identities: ::core::option::Option<ExternalIdentities>,
+}
+/// A member's settings for identities that are issued elsewhere, and the state of its JWKS file.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ExternalIdentities {
+    /// The flags that are set and must be equal on all members.
+    #[prost(message, repeated, tag = "1")]
+    pub flags: ::prost::alloc::vec::Vec<FlagValue>,
+    /// Absent without `--external-jwks-file`.
+    #[prost(message, optional, tag = "2")]
+    pub jwks: ::core::option::Option<JwksState>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FlagValue {
+    /// Without dashes.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub value: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JwksState {
+    #[prost(string, tag = "1")]
+    pub file: ::prost::alloc::string::String,
+    /// The reason why the last read of the file was not used. The member then keeps the keys of an earlier read.
+    #[prost(string, optional, tag = "2")]
+    pub error: ::core::option::Option<::prost::alloc::string::String>,
+    /// The `kid` of each key in use.
+    #[prost(string, repeated, tag = "3")]
+    pub key_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The result of a member's last inspection of its data directory and the directory of its log.
 #[derive(Clone, PartialEq, ::prost::Message)]

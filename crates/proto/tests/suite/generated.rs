@@ -28,7 +28,7 @@ const GENERATED_DIR: &str = "src/generated";
 const PROTO_DIR: &str = "proto";
 
 /// All `.proto` files, in no particular order.
-const PROTO_FILES: [&str; 17] = [
+const PROTO_FILES: [&str; 18] = [
     "authpb/auth.proto",
     "etcdserverpb/rpc.proto",
     "kvorum/admin/v1/backup.proto",
@@ -39,6 +39,7 @@ const PROTO_FILES: [&str; 17] = [
     "kvorum/admin/v1/leases.proto",
     "kvorum/admin/v1/location.proto",
     "kvorum/admin/v1/migration.proto",
+    "kvorum/admin/v1/privileges.proto",
     "kvorum/admin/v1/space.proto",
     "kvorum/entry.proto",
     "kvorum/peer.proto",
