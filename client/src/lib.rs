@@ -193,6 +193,7 @@ mod peer_url;
 mod permission;
 #[doc(hidden)]
 pub mod platform;
+mod privileges;
 mod range;
 pub mod retry;
 mod roles;
@@ -226,6 +227,7 @@ pub use kvorum_proto::errors::EtcdError;
 pub use lease::KeepAlive;
 pub use pages::Pages;
 pub use permission::{Access, Permission};
+pub use privileges::Privilege;
 pub use range::{EVERY_KEY_AFTER, prefix_end};
 pub use snapshot::{Snapshot, SnapshotPiece};
 pub use snapshot_base::{SnapshotBase, SnapshotBaseError};

@@ -27,7 +27,7 @@ use crate::retry::Class;
 /// # }
 /// ```
 impl Client {
-    /// Sums up the keys with a prefix by folder. Only keys that the user may read count.
+    /// Sums up the keys with a prefix by folder. Without the privilege `monitor`, only keys that the user may read count.
     pub async fn measure(&self, request: MeasureRequest) -> Result<MeasureResponse, Error> {
         let request = MeasureRequest { prefix: self.namespace.join(&request.prefix), ..request };
         let bytes_max = self.config().response_bytes_max;
@@ -78,7 +78,7 @@ impl Client {
         Ok(within.collect())
     }
 
-    /// Counts the leases of each user, the one with the most first. A user without the role root gets only its own.
+    /// Counts the leases of each user, the one with the most first. A user without the privilege `monitor` gets only its own.
     pub async fn count_leases(
         &self,
         request: CountLeasesRequest,

@@ -168,7 +168,7 @@ impl Client {
 
     /// Returns a client that sends its password with each request instead of signing in, which needs a quorum.
     ///
-    /// kvorum takes that from users with the role `root`, for the status, backups and the doctor's calls. The member checks the
+    /// kvorum takes that for the status, backups and the doctor's calls. The member checks the
     /// password against its own state. For other calls, and at other servers, the client signs in after all.
     pub fn sending_password(&self) -> Client {
         let mut client = self.clone();

@@ -1,8 +1,11 @@
-//! `role`: adds, lists and deletes roles, and changes their permissions.
+//! `role`: adds, lists and deletes roles, and changes their permissions and privileges.
+
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use clap::{ArgMatches, Command};
-use kvorum_client::{Access, Permission};
+use kvorum_client::{Access, Error, Permission, Privilege};
+use tonic::Code;
 
 use super::{bytes, help, name, names, output};
 use crate::failure::{Failure, Result};
@@ -18,7 +21,7 @@ pub fn command() -> Command {
         .long_about("Deletes a role, and revokes it from all users.")
         .override_usage("kvorumctl role delete [OPTIONS] <role name>");
     let get = flags::command("get", "Gets detailed information of a role")
-        .long_about("Prints the keys that a role may read, and those that it may write.")
+        .long_about("Prints the keys that a role may read, those that it may write, and its privileges if it has any.")
         .override_usage("kvorumctl role get [OPTIONS] <role name>");
     let list = flags::command("list", "Lists all roles");
     let from_key = "all keys from the given one on";
@@ -37,8 +40,29 @@ pub fn command() -> Command {
         .override_usage("kvorumctl role revoke-permission [OPTIONS] <role name> <key> [endkey]")
         .arg(flags::switch("prefix", "revoke all keys with the given prefix"))
         .arg(flags::switch("from-key", from_key));
-    flags::group("role", "Adds, changes, lists and deletes roles")
-        .subcommands([add, delete, get, list, grant, revoke])
+    let grant_privilege = flags::command("grant-privilege", "Grants a privilege to a role")
+        .long_about(
+            "Allows a role some calls that otherwise need the role root. Not in etcd.\n\n\
+             monitor: doctor, backup status, du, quota list. Reveals the names and sizes of keys, but no values.\n\
+             maintain: compaction, defrag, move-leader, and alarm disarm for NOSPACE.\n\
+             backup: snapshot save, backup now. Reveals all data, including the hashes of passwords.\n\n\
+             The first grant raises the cluster version: members cannot go back to a version before 0.5.0.",
+        )
+        .override_usage("kvorumctl role grant-privilege [OPTIONS] <role name> <monitor|maintain|backup>");
+    let revoke_privilege = flags::command("revoke-privilege", "Revokes a privilege from a role")
+        .override_usage(
+            "kvorumctl role revoke-privilege [OPTIONS] <role name> <monitor|maintain|backup>",
+        );
+    flags::group("role", "Adds, changes, lists and deletes roles").subcommands([
+        add,
+        delete,
+        get,
+        list,
+        grant,
+        revoke,
+        grant_privilege,
+        revoke_privilege,
+    ])
 }
 
 pub async fn run(matches: &ArgMatches) -> Result {
@@ -49,6 +73,8 @@ pub async fn run(matches: &ArgMatches) -> Result {
         Some(("list", matches)) => list(matches).await,
         Some(("grant-permission", matches)) => grant(matches).await,
         Some(("revoke-permission", matches)) => revoke(matches).await,
+        Some(("grant-privilege", matches)) => grant_privilege(matches).await,
+        Some(("revoke-privilege", matches)) => revoke_privilege(matches).await,
         _ => help(&["role"]),
     }
 }
@@ -73,7 +99,17 @@ async fn get(matches: &ArgMatches) -> Result {
     let [role] = names(matches, "role get command requires role name as its argument")?;
     let session = Session::open(matches).await?;
     let answer = session.client.role_get(&role).await?;
-    session.printer.role(&mut output(), &role, &answer)
+    let privileges = privileges(&session).await?.remove(&role).unwrap_or_default();
+    session.printer.role(&mut output(), &role, &answer, &privileges)
+}
+
+/// The privileges of the roles that the user may see.
+pub async fn privileges(session: &Session) -> Result<BTreeMap<String, Vec<Privilege>>> {
+    match session.client.privileges().await {
+        // An etcd has no privileges, and neither has an older kvorum or one that follows an etcd.
+        Err(error) if error.code() == Code::Unimplemented => Ok(BTreeMap::new()),
+        listed => Ok(listed?),
+    }
 }
 
 async fn list(matches: &ArgMatches) -> Result {
@@ -120,6 +156,43 @@ async fn revoke(matches: &ArgMatches) -> Result {
     };
     let line = [what.as_bytes(), &keys, b" is revoked from role ", role.as_bytes()];
     session.printer.auth_change(&mut output(), &line.concat(), answer.header, &answer)
+}
+
+async fn grant_privilege(matches: &ArgMatches) -> Result {
+    let usage = "role grant-privilege requires a role name and a privilege as its arguments";
+    let [role, privilege] = names(matches, usage)?;
+    let privilege = privilege_named(&privilege)?;
+    let session = Session::open(matches).await?;
+    session.client.role_grant_privilege(&role, privilege).await.map_err(explained)?;
+    let line = format!("Privilege {privilege} is granted to role {role}");
+    session.printer.auth_change(&mut output(), line.as_bytes(), None, &())
+}
+
+async fn revoke_privilege(matches: &ArgMatches) -> Result {
+    let usage = "role revoke-privilege requires a role name and a privilege as its arguments";
+    let [role, privilege] = names(matches, usage)?;
+    let privilege = privilege_named(&privilege)?;
+    let session = Session::open(matches).await?;
+    session.client.role_revoke_privilege(&role, privilege).await.map_err(explained)?;
+    let line = format!("Privilege {privilege} is revoked from role {role}");
+    session.printer.auth_change(&mut output(), line.as_bytes(), None, &())
+}
+
+fn privilege_named(text: &str) -> Result<Privilege> {
+    Privilege::from_name(&text.to_lowercase()).ok_or_else(|| {
+        Failure::usage(format!(
+            "invalid privilege {text:?}: it must be monitor, maintain or backup"
+        ))
+    })
+}
+
+fn explained(error: Error) -> Failure {
+    match error {
+        Error::Status(status) if status.message().starts_with("unknown service") => {
+            Failure::error("the server has no privileges: it is an etcd, or a kvorum before 0.5.0")
+        }
+        other => other.into(),
+    }
 }
 
 fn access_named(text: &str) -> Result<Access> {

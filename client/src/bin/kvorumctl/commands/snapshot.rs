@@ -164,14 +164,20 @@ async fn save(matches: &ArgMatches) -> Result {
         false => write!(output(), "Snapshot saved at {}\n{version}", path.display())?,
     }
     if format == SnapshotFormat::Etcd {
-        warn_of_quotas(&session).await;
+        warn_of_omissions(&session).await;
     }
     Ok(())
 }
 
-/// An etcd has no quotas to list. Without a quorum only the member's log has the warning.
-async fn warn_of_quotas(session: &Session) {
-    let quotas = session.client.with_timeout(session.client.config().dial_timeout).quotas().await;
+/// Warns of what etcd's format drops. An etcd has nothing of that to list. Without a quorum only the member's log has the warnings.
+async fn warn_of_omissions(session: &Session) {
+    let client = session.client.with_timeout(session.client.config().dial_timeout);
+    let (quotas, privileges) = tokio::join!(client.quotas(), client.privileges());
+    if privileges.is_ok_and(|roles| !roles.is_empty()) {
+        errln!(
+            "Warning: etcd's format drops the privileges of roles: grant them again after a restore"
+        );
+    }
     if quotas.is_ok_and(|quotas| !quotas.is_empty()) {
         errln!("Warning: etcd's format has no quotas: save the output of kvorumctl quota list too");
     }
@@ -298,7 +304,7 @@ fn print_warnings(snapshot: &Snapshot, wanted: &Wanted) {
         && snapshot.format() == Some(SnapshotFormat::Etcd)
     {
         errln!(
-            "Warning: the backup is in etcd's format, which has no quotas and no times of changes: a proxy at {endpoint} has \
+            "Warning: the backup is in etcd's format, which has no quotas, no privileges and no times of changes: a proxy at {endpoint} has \
              dropped the header kvorum-snapshot-format"
         );
     }

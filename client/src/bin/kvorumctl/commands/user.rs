@@ -104,11 +104,13 @@ async fn get(matches: &ArgMatches) -> Result {
     if !matches.is_on("detail") {
         return session.printer.user(&mut output(), &name, &answer);
     }
+    let mut privileges = super::role::privileges(&session).await?;
     writeln!(output(), "User: {name}")?;
     for role in &answer.roles {
         writeln!(output())?;
         let permissions = session.client.role_get(role).await?;
-        session.printer.role(&mut output(), role, &permissions)?;
+        let privileges = privileges.remove(role).unwrap_or_default();
+        session.printer.role(&mut output(), role, &permissions, &privileges)?;
     }
     Ok(())
 }

@@ -11,7 +11,7 @@ use kvorum_client::api::etcdserverpb::{
     AuthRoleGetResponse, AuthRoleListResponse, AuthStatusResponse, AuthUserGetResponse,
     AuthUserListResponse, ResponseHeader,
 };
-use kvorum_client::{Access, EVERY_KEY_AFTER, Permission, prefix_end};
+use kvorum_client::{Access, EVERY_KEY_AFTER, Permission, Privilege, prefix_end};
 use prost::Message;
 
 use super::printer::{Format, Printer};
@@ -85,10 +85,24 @@ impl Printer {
         Ok(())
     }
 
-    /// Prints the permissions of a role.
-    pub fn role(&self, out: &mut dyn Write, name: &str, answer: &AuthRoleGetResponse) -> Result {
+    /// Prints the permissions and the privileges of a role. For a role without privileges, the output is etcdctl's.
+    pub fn role(
+        &self,
+        out: &mut dyn Write,
+        name: &str,
+        answer: &AuthRoleGetResponse,
+        privileges: &[Privilege],
+    ) -> Result {
         match self.format {
-            Format::Simple => simple_role(out, name, &answer.perm)?,
+            Format::Simple => {
+                simple_role(out, name, &answer.perm)?;
+                if !privileges.is_empty() {
+                    writeln!(out, "Privileges:")?;
+                }
+                for privilege in privileges {
+                    writeln!(out, "\t{privilege}")?;
+                }
+            }
             Format::Fields => {
                 fields::header(out, answer.header)?;
                 for permission in &answer.perm {
@@ -98,6 +112,9 @@ impl Printer {
                     writeln!(out, "\"Key\" : {}", quoted(&permission.key))?;
                     writeln!(out, "\"RangeEnd\" : {}", quoted(&permission.range_end))?;
                 }
+                for privilege in privileges {
+                    writeln!(out, "\"Privilege\" : \"{privilege}\"")?;
+                }
             }
             Format::Json => {
                 let permissions = answer.perm.iter().map(|permission| {
@@ -105,7 +122,9 @@ impl Printer {
                     let shown = shown.bytes("key", &permission.key);
                     shown.bytes("range_end", &permission.range_end).finish()
                 });
-                json::line(out, json::with_header(answer.header).list("perm", permissions))?;
+                let privileges = privileges.iter().map(|privilege| string(privilege.name()));
+                let object = json::with_header(answer.header).list("perm", permissions);
+                json::line(out, object.list("privileges", privileges))?;
             }
             Format::Protobuf => out.write_all(&answer.encode_to_vec())?,
             Format::Table => return Err(self.unsupported()),

@@ -132,7 +132,7 @@ KV Write:
 "#;
     let json = r#"{$JSON,"perm":[{"key":"YQ=="},{"permType":1,"key":"YQ==","range_end":"eg=="},{"permType":2,"key":"cC8=","range_end":"cDA="},{"key":"eA==","range_end":"AA=="}]}
 "#;
-    check(&answer, |printer, out| printer.role(out, "r", &answer), [simple, fields, json]);
+    check(&answer, |printer, out| printer.role(out, "r", &answer, &[]), [simple, fields, json]);
 }
 
 #[test]
@@ -141,7 +141,7 @@ fn the_role_root_may_do_everything() {
     for perm in [Vec::new(), vec![Permission::from_key(Access::ReadWrite, "").into()]] {
         let answer = AuthRoleGetResponse { header: header(), perm };
         let mut out = Vec::new();
-        Printer::new("simple", false).unwrap().role(&mut out, "root", &answer).unwrap();
+        Printer::new("simple", false).unwrap().role(&mut out, "root", &answer, &[]).unwrap();
         assert_eq!(String::from_utf8(out).unwrap(), expected);
     }
 }
