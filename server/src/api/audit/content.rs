@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use kvorum_auth::Access;
 use kvorum_lease::LeaseView;
-use kvorum_proto::admin::ChangesRequest;
+use kvorum_proto::admin::{ChangesRequest, GrantPrivilegeRequest, RevokePrivilegeRequest};
 use kvorum_proto::api::authpb::Permission;
 use kvorum_proto::api::etcdserverpb as pb;
 use kvorum_proto::api::v3electionpb::{
@@ -36,7 +36,7 @@ pub(super) struct Content {
     pub(super) user: Option<String>,
     /// The role that the request is about.
     pub(super) role: Option<String>,
-    /// The member, the URLs or the revision that the request is about.
+    /// The member, the URLs, the revision or the privilege that the request is about.
     pub(super) target: Option<String>,
 }
 
@@ -63,7 +63,7 @@ pub(super) fn kind(method: &str) -> Option<RequestKind> {
         ("etcdserverpb.Lease", _) => RequestKind::Lease,
         ("v3lockpb.Lock" | "v3electionpb.Election", _) => RequestKind::Lock,
         ("etcdserverpb.Auth", "Authenticate") => RequestKind::Login,
-        ("etcdserverpb.Auth", _) => RequestKind::Auth,
+        ("etcdserverpb.Auth" | "kvorum.admin.v1.Privileges", _) => RequestKind::Auth,
         _ => RequestKind::Admin,
     })
 }
@@ -83,6 +83,7 @@ impl Content {
             "v3lockpb.Lock" | "v3electionpb.Election" => of_lock(name, request),
             "etcdserverpb.Auth" if name.starts_with("Role") => of_role(name, request),
             "etcdserverpb.Auth" => of_user(name, request),
+            "kvorum.admin.v1.Privileges" => of_privilege(name, request),
             "etcdserverpb.Cluster" | "etcdserverpb.Maintenance" => of_member(name, request),
             _ => Ok(Content::default()),
         };
@@ -288,6 +289,20 @@ fn of_role(method: &str, request: &Bytes) -> Result<Content, DecodeError> {
         "RoleRevokePermission" => {
             let pb::AuthRoleRevokePermissionRequest { role, key, range_end } = decode(request)?;
             Content { role: Some(role), ..Content::of_key("forbid", key, range_end) }
+        }
+        _ => Content::default(),
+    })
+}
+
+fn of_privilege(method: &str, request: &Bytes) -> Result<Content, DecodeError> {
+    Ok(match method {
+        "Grant" => {
+            let GrantPrivilegeRequest { role, privilege } = decode(request)?;
+            Content { target: Some(privilege), ..Content::of_role(role) }
+        }
+        "Revoke" => {
+            let RevokePrivilegeRequest { role, privilege } = decode(request)?;
+            Content { target: Some(privilege), ..Content::of_role(role) }
         }
         _ => Content::default(),
     })

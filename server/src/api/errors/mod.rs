@@ -106,7 +106,7 @@ pub(crate) enum CallError {
          changed"
     )]
     ForeignAllocator,
-    /// An invalid memory setting, or an unknown format of a backup.
+    /// An invalid memory setting, an unknown format of a backup, or an unknown privilege.
     #[error("{0}")]
     BadSetting(String),
     /// A profile was requested, but the process was started without a profiler.

@@ -132,6 +132,9 @@ fn save_backup(dirs: &Dirs, scratch: &Path, path: &Path) -> Result<(Member, Vec<
             prefix.escape_ascii()
         );
     }
+    for role in reader.auth().state().privileged_roles() {
+        outln!("Warning: etcd has no privileges: those of the role {role:?} are dropped");
+    }
     let mut etcd_backup = EtcdBackupWriter::new(&checkpoints, pin);
     let mut backup = loop {
         if let Progress::Done(backup) = etcd_backup.step()? {

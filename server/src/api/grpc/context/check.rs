@@ -42,7 +42,7 @@ impl Requester {
         self.check_here(context, request)
     }
 
-    /// Checks a request that carries root's password. Without a quorum, this member's own state decides.
+    /// Checks a request that carries a password. Without a quorum, this member's own state decides.
     pub(crate) async fn check_password(
         &self,
         context: &Context,

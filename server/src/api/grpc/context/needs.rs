@@ -1,9 +1,9 @@
 //! The permissions that a request needs, by etcd's rules, and their check.
 
 use bytes::Bytes;
-use kvorum_auth::{AuthError, AuthState, Claim};
+use kvorum_auth::{AuthError, AuthState, Claim, Privilege};
 use kvorum_lease::LeaseView;
-use kvorum_machine::permission::Permissions;
+use kvorum_machine::permission::{Permissions, check_alarm_change};
 use kvorum_proto::admin::ChangesRequest;
 use kvorum_proto::api::etcdserverpb::alarm_request::AlarmAction;
 use kvorum_proto::api::etcdserverpb::{
@@ -29,8 +29,10 @@ pub(crate) enum Access {
     AnyUser,
     /// Permission for the keys that the request names.
     Keys(Keys),
-    /// The role `root`; any user if the request only lists something.
-    RootToChange,
+    /// Any user to list alarms, the privilege `maintain` to disarm NOSPACE, and the role `root` for other changes.
+    Alarm,
+    /// The role `root`, or a role with this privilege.
+    Privileged(Privilege),
     /// The role `root`, unless the request names the caller itself.
     RootOrSelf,
     /// The role `root`, unless the request names a role that the caller has.
@@ -116,12 +118,14 @@ impl Access {
                 let permissions = Permissions { key_access: auth_state.key_access(claim)?, leases };
                 keys.check(&permissions, request)?;
             }
-            Access::RootToChange => {
-                match AlarmAction::try_from(decode::<AlarmRequest>(request)?.action) {
+            Access::Alarm => {
+                let request: AlarmRequest = decode(request)?;
+                match AlarmAction::try_from(request.action) {
                     Ok(AlarmAction::Get) => known()?,
-                    _ => auth_state.check_root(name)?,
+                    _ => check_alarm_change(auth_state, name, &request)?,
                 }
             }
+            Access::Privileged(privilege) => auth_state.check_privilege(name, privilege)?,
             Access::RootOrSelf => match auth_state.check_root(name) {
                 Err(_) if decode::<AuthUserGetRequest>(request)?.name == name => {}
                 checked => checked?,

@@ -131,7 +131,7 @@ impl Checker<'_> {
         Ok(Permit(State::Checked(Arc::new(Checked { requester, request, user, auth_state }))))
     }
 
-    /// Checks a password, and that its user has the role `root`, under the newest auth state that is applied here.
+    /// Checks a password, and that its user may send the request, under the newest auth state that is applied here.
     pub(super) async fn check_password(
         self,
         requester: &Requester,
@@ -144,7 +144,7 @@ impl Checker<'_> {
         }
         let user = self.authenticator.verify(requester.address, password, &auth_state).await;
         let user = user.ok_or(EtcdError::AuthFailed)?;
-        auth_state.check_root(user.name())?;
+        requester.access.check(Some(&user), &auth_state, request, || self.reader.leases())?;
         let checked = Checked {
             requester: requester.clone(),
             request: request.clone(),

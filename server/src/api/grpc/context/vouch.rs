@@ -170,9 +170,7 @@ impl Probe {
             Access::Keys(Keys::Lock) => below(decode::<LockRequest>(request)?.name),
             Access::Keys(Keys::Candidates) => below(decode::<CampaignRequest>(request)?.name),
             Access::Keys(Keys::Leader) => below(decode::<LeaderRequest>(request)?.name),
-            Access::RootToChange
-                if decode::<AlarmRequest>(request)?.action == AlarmAction::Get as i32 =>
-            {
+            Access::Alarm if decode::<AlarmRequest>(request)?.action == AlarmAction::Get as i32 => {
                 Probe::AnyUser
             }
             Access::AnyUser
@@ -187,7 +185,8 @@ impl Probe {
             ) => Probe::AnyUser,
             // The requests among these that need less are passed on before they get here.
             Access::Keys(Keys::Txn | Keys::LeaseIfListed | Keys::AllLeases)
-            | Access::RootToChange
+            | Access::Alarm
+            | Access::Privileged(_)
             | Access::RootOrSelf
             | Access::RootOrOwnRole
             | Access::Root => Probe::Root,

@@ -22,8 +22,8 @@ pub(crate) struct Method {
     /// True if it changes nothing and its response may be long, so that the response is refused when memory is short.
     /// Reads of keys and leases ask for memory before they read.
     pub(super) is_listing: bool,
-    /// True if disaster recovery needs it, and it changes nothing. Root may then send its password in place of a token, which
-    /// it cannot get without a quorum.
+    /// True if disaster recovery needs it, and it changes nothing. A user may then send its password in place of a token,
+    /// which it cannot get without a quorum.
     pub(super) takes_password: bool,
     /// The way of its requests while the cluster replays an etcd.
     pub(super) relayed: Relayed,

@@ -1,20 +1,26 @@
 //! The table of all gRPC methods. What a method is called, who may call it and what answers it stands here and nowhere
 //! else: dispatch, metrics, errors for unknown paths and permissions all read this table.
 //!
+//! The second column is the access that a method needs. `Privileged(Backup)` admits the role `root` and every role with that
+//! privilege. `docs/operate/privileges.md` has the same facts for operators, and a scenario compares that page with a running member.
+//!
 //! Server reflection is not in it: tonic answers that, and it tells nothing about keys.
 
 use futures_util::FutureExt;
+use kvorum_auth::Privilege::{Backup, Maintain, Monitor};
 
 use super::method::{Handler, Method, ResponseStreamHandler, Unary, UnaryHandler};
 use crate::api::errors::MethodError;
 use crate::api::grpc::context::Access::{
-    self, AnyUser, Open, Root, RootOrOwnRole, RootOrSelf, RootToChange,
+    self, Alarm, AnyUser, Open, Privileged, Root, RootOrOwnRole, RootOrSelf,
 };
 use crate::api::grpc::context::Keys;
 use crate::api::grpc::context::Relayed::{
     self, Read, ReadWithAuth, RefusedRead, RefusedWrite, Write,
 };
-use crate::api::grpc::services::admin::{disk, doctor, heap, history, location, migration, space};
+use crate::api::grpc::services::admin::{
+    disk, doctor, heap, history, location, migration, privileges, space,
+};
 use crate::api::grpc::services::kv::range_stream;
 use crate::api::grpc::services::maintenance::{alarm, defragment, downgrade, snapshot};
 use crate::api::grpc::services::{auth, cluster, concurrency, health, maintenance};
@@ -30,7 +36,7 @@ pub(crate) static METHODS: &[Method] = &[
     method("/etcdserverpb.KV/Txn", Access::Keys(Keys::Txn), Handler::Unary(Unary::Txn)).relayed(Write),
     method("/etcdserverpb.KV/DeleteRange", Access::Keys(Keys::DeleteRange), Handler::Unary(Unary::DeleteRange)).relayed(Write),
     response_stream("/etcdserverpb.KV/RangeStream", Access::Keys(Keys::Range), |call| range_stream::range_stream(call).boxed()),
-    method("/etcdserverpb.KV/Compact", Root, Handler::Unary(Unary::Compact)).relayed(Write),
+    method("/etcdserverpb.KV/Compact", Privileged(Maintain), Handler::Unary(Unary::Compact)).relayed(Write),
 
     method("/etcdserverpb.Watch/Watch", Access::Keys(Keys::Watch), Handler::Watch),
 
@@ -56,12 +62,12 @@ pub(crate) static METHODS: &[Method] = &[
     unary("/etcdserverpb.Cluster/MemberPromote", Root, |call| cluster::promote(call).boxed()),
 
     unary(STATUS, AnyUser, |call| maintenance::status(call).boxed()).for_learners_with_data().with_password(),
-    unary("/etcdserverpb.Maintenance/Alarm", RootToChange, |call| alarm::alarm(call).boxed()),
-    unary("/etcdserverpb.Maintenance/Defragment", Root, |call| defragment::defragment(call).boxed()),
+    unary("/etcdserverpb.Maintenance/Alarm", Alarm, |call| alarm::alarm(call).boxed()),
+    unary("/etcdserverpb.Maintenance/Defragment", Privileged(Maintain), |call| defragment::defragment(call).boxed()),
     unary("/etcdserverpb.Maintenance/Hash", Root, |call| maintenance::hash(call).boxed()),
     unary("/etcdserverpb.Maintenance/HashKV", Root, |call| maintenance::hash_kv(call).boxed()),
-    response_stream("/etcdserverpb.Maintenance/Snapshot", Root, |call| snapshot::snapshot(call).boxed()).for_learners_with_data().with_password(),
-    unary("/etcdserverpb.Maintenance/MoveLeader", Root, |call| maintenance::move_leader(call).boxed()),
+    response_stream("/etcdserverpb.Maintenance/Snapshot", Privileged(Backup), |call| snapshot::snapshot(call).boxed()).for_learners_with_data().with_password(),
+    unary("/etcdserverpb.Maintenance/MoveLeader", Privileged(Maintain), |call| maintenance::move_leader(call).boxed()),
     unary("/etcdserverpb.Maintenance/Downgrade", Root, |call| downgrade::downgrade(call).boxed()),
 
     unary("/etcdserverpb.Auth/AuthEnable", Root, |call| auth::enable(call).boxed()).relayed(Write),
@@ -92,27 +98,31 @@ pub(crate) static METHODS: &[Method] = &[
     unary("/kvorum.admin.v1.Space/Measure", AnyUser, |call| space::measure(call).boxed()).listing().relayed(RefusedRead),
     unary("/kvorum.admin.v1.Space/SetQuota", Root, |call| space::set_quota(call).boxed()).relayed(RefusedWrite),
     unary("/kvorum.admin.v1.Space/DeleteQuota", Root, |call| space::delete_quota(call).boxed()).relayed(RefusedWrite),
-    unary("/kvorum.admin.v1.Space/ListQuotas", Root, |call| space::list_quotas(call).boxed()),
+    unary("/kvorum.admin.v1.Space/ListQuotas", Privileged(Monitor), |call| space::list_quotas(call).boxed()),
     unary("/kvorum.admin.v1.Leases/Count", AnyUser, |call| space::count_leases(call).boxed()).relayed(RefusedRead),
 
-    unary("/kvorum.admin.v1.Doctor/Diagnose", Root, |call| doctor::diagnose(call).boxed()).for_learners().with_password().listing(),
-    unary("/kvorum.admin.v1.Doctor/Activity", Root, |call| doctor::activity(call).boxed()).for_learners().listing(),
-    unary(VIEW, Root, |call| doctor::view(call).boxed()).for_learners().with_password().listing(),
-    unary("/kvorum.admin.v1.Examination/Details", Root, |call| doctor::details(call).boxed()).for_learners().with_password().listing(),
+    unary("/kvorum.admin.v1.Privileges/Grant", Root, |call| privileges::grant(call).boxed()).relayed(RefusedWrite),
+    unary("/kvorum.admin.v1.Privileges/Revoke", Root, |call| privileges::revoke(call).boxed()).relayed(RefusedWrite),
+    unary("/kvorum.admin.v1.Privileges/List", AnyUser, |call| privileges::list(call).boxed()).listing().relayed(RefusedRead),
 
-    unary("/kvorum.admin.v1.Heap/Stats", Root, |call| heap::stats(call).boxed()).for_learners().listing(),
-    unary("/kvorum.admin.v1.Heap/GetPolicy", Root, |call| heap::get_policy(call).boxed()).for_learners(),
+    unary("/kvorum.admin.v1.Doctor/Diagnose", Privileged(Monitor), |call| doctor::diagnose(call).boxed()).for_learners().with_password().listing(),
+    unary("/kvorum.admin.v1.Doctor/Activity", Privileged(Monitor), |call| doctor::activity(call).boxed()).for_learners().listing(),
+    unary(VIEW, Privileged(Monitor), |call| doctor::view(call).boxed()).for_learners().with_password().listing(),
+    unary("/kvorum.admin.v1.Examination/Details", Privileged(Monitor), |call| doctor::details(call).boxed()).for_learners().with_password().listing(),
+
+    unary("/kvorum.admin.v1.Heap/Stats", Privileged(Monitor), |call| heap::stats(call).boxed()).for_learners().listing(),
+    unary("/kvorum.admin.v1.Heap/GetPolicy", Privileged(Monitor), |call| heap::get_policy(call).boxed()).for_learners(),
     unary("/kvorum.admin.v1.Heap/SetPolicy", Root, |call| heap::set_policy(call).boxed()).for_learners(),
     unary("/kvorum.admin.v1.Heap/Set", Root, |call| heap::set(call).boxed()).for_learners(),
     unary("/kvorum.admin.v1.Heap/Purge", Root, |call| heap::purge(call).boxed()).for_learners(),
     unary("/kvorum.admin.v1.Heap/Profile", Root, |call| heap::profile(call).boxed()).for_learners().listing(),
 
-    response_stream("/kvorum.admin.v1.Backup/Increment", Root, |call| snapshot::increment(call).boxed()).for_learners_with_data().with_password(),
+    response_stream("/kvorum.admin.v1.Backup/Increment", Privileged(Backup), |call| snapshot::increment(call).boxed()).for_learners_with_data().with_password(),
     unary("/kvorum.admin.v1.Ancestry/Check", AnyUser, |call| snapshot::check_ancestry(call).boxed()),
-    unary("/kvorum.admin.v1.Location/Status", Root, |call| location::status(call).boxed()).for_learners(),
-    unary("/kvorum.admin.v1.Location/Save", Root, |call| location::save(call).boxed()).for_learners(),
+    unary("/kvorum.admin.v1.Location/Status", Privileged(Monitor), |call| location::status(call).boxed()).for_learners(),
+    unary("/kvorum.admin.v1.Location/Save", Privileged(Backup), |call| location::save(call).boxed()).for_learners(),
     unary("/kvorum.admin.v1.Data/Compare", Root, |call| maintenance::compare(call).boxed()),
-    unary("/kvorum.admin.v1.Data/Defragmentation", Root, |call| defragment::progress(call).boxed()),
+    unary("/kvorum.admin.v1.Data/Defragmentation", Privileged(Maintain), |call| defragment::progress(call).boxed()),
     unary("/kvorum.admin.v1.Disk/Check", Root, |call| disk::check(call).boxed()).for_learners(),
     unary("/kvorum.admin.v1.Migration/SetUpstream", Root, |call| migration::set_upstream(call).boxed()).for_learners(),
     unary("/kvorum.admin.v1.Migration/HandOver", Root, |call| migration::hand_over(call).boxed()),
@@ -154,7 +164,7 @@ impl Method {
         Method { serves_learner: true, needs_data: true, ..self }
     }
 
-    /// Lets root send its password in place of a token.
+    /// Lets a user send its password in place of a token.
     const fn with_password(self) -> Method {
         Method { takes_password: true, ..self }
     }
@@ -250,7 +260,7 @@ mod tests {
             ("/etcdserverpb.Auth/UserGet", RootOrSelf),
             ("/etcdserverpb.Auth/RoleGet", RootOrOwnRole),
             ("/etcdserverpb.Cluster/MemberList", AnyUser),
-            ("/etcdserverpb.KV/Compact", Root),
+            ("/etcdserverpb.KV/Compact", Privileged(Maintain)),
             ("/etcdserverpb.KV/Range", Access::Keys(Keys::Range)),
             ("/etcdserverpb.KV/RangeStream", Access::Keys(Keys::Range)),
             ("/etcdserverpb.KV/Put", Access::Keys(Keys::Put)),
@@ -261,7 +271,7 @@ mod tests {
             ("/etcdserverpb.Lease/LeaseRevoke", Access::Keys(Keys::Revoked)),
             ("/etcdserverpb.Lease/LeaseTimeToLive", Access::Keys(Keys::LeaseIfListed)),
             ("/etcdserverpb.Lease/LeaseLeases", Access::Keys(Keys::AllLeases)),
-            ("/etcdserverpb.Maintenance/Alarm", RootToChange),
+            ("/etcdserverpb.Maintenance/Alarm", Alarm),
             ("/etcdserverpb.Maintenance/Status", AnyUser),
             ("/etcdserverpb.Watch/Watch", Access::Keys(Keys::Watch)),
             ("/kvorum.admin.v1.Ancestry/Check", AnyUser),
@@ -289,7 +299,7 @@ mod tests {
                 .iter()
                 .any(|name| method.path.starts_with("/etcd") && method.path.ends_with(name));
             if is_admin && !is_exempt {
-                assert_eq!(method.access, Root, "{}", method.path);
+                assert!(matches!(method.access, Root | Privileged(_)), "{}", method.path);
             }
             // Only these tell a client without a user anything, and nothing about keys or users.
             let is_open = method.path.contains(".Health/")

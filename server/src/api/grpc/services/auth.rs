@@ -247,14 +247,17 @@ async fn newest_auth_state(call: &Call<'_>) -> Result<Arc<AuthState>, CallError>
 }
 
 /// Returns the auth state to a client that may still read it.
-async fn permitted_auth_state(call: &Call<'_>) -> Result<Arc<AuthState>, CallError> {
+pub(super) async fn permitted_auth_state(call: &Call<'_>) -> Result<Arc<AuthState>, CallError> {
     let auth_state = newest_auth_state(call).await?;
     call.permit.confirm(call.context)?;
     Ok(auth_state)
 }
 
 /// Changes the auth state for the client. Returns the header of the response.
-async fn change(call: &Call<'_>, change: Change) -> Result<Option<ResponseHeader>, CallError> {
+pub(super) async fn change(
+    call: &Call<'_>,
+    change: Change,
+) -> Result<Option<ResponseHeader>, CallError> {
     let request = AuthChange { change: Some(change) }.encode_to_vec();
     match call.context.propose(&call.permit, None, CommandKind::Auth, request.into()).await?.reply {
         Reply::Auth => Ok(call.context.current_header()),

@@ -1,4 +1,4 @@
-// The console's findings, charts and busiest clients. They need the role root where there are users.
+// The console's findings, charts and busiest clients. They need the privilege monitor where there are users.
 
 /** @import { Helpers, Integer } from "./helpers.js" */
 /** @typedef {{ severity: string, kind: string, member?: string, evidence: string, remedy: string }} Finding */
@@ -27,7 +27,7 @@ export async function showHealth(page, token) {
     health_at = -Infinity;
     if (!/permission denied/.test(String(error))) throw error;
     refused_token = token;
-    page.$("verdict").textContent = "Findings and charts need the role root.";
+    page.$("verdict").textContent = "Findings and charts need the privilege monitor or the role root.";
   }
 }
 

@@ -70,13 +70,16 @@ pub(super) async fn check_data(
 /// Prints what the kvorum has and an etcd cannot hold.
 pub(super) async fn print_omissions(source: &Remote) {
     errln!("an etcd keeps neither the times of changes nor the owners of leases");
-    // Older versions do not know the call.
+    // Older versions do not know these calls.
     let listed = source.client.quotas().await.unwrap_or_default();
     for quota in listed.into_iter().filter_map(|listed| listed.quota) {
         errln!(
             "Warning: an etcd has no quotas by prefix: that of \"{}\" is dropped",
             quota.prefix.escape_ascii()
         );
+    }
+    for role in source.client.privileges().await.unwrap_or_default().keys() {
+        errln!("Warning: an etcd has no privileges: those of the role {role:?} are dropped");
     }
 }
 

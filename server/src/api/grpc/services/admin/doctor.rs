@@ -31,10 +31,19 @@ pub(crate) async fn diagnose(call: Call<'_>) -> Result<Bytes, CallError> {
 
 pub(crate) async fn view(call: Call<'_>) -> Result<Bytes, CallError> {
     let ViewRequest {} = call.accept()?;
-    let mut view = examine(call.context).await?.encode_to_vec();
+    let mut view = without_hashes(examine(call.context).await?).encode_to_vec();
     view.extend(CatchUps { members: call.context.telemetry.doctor.catch_ups() }.encode_to_vec());
     let name = call.context.config.name.clone();
     frame(&ViewResponse { name, state: Some(State::View(view.into())) })
+}
+
+/// Removes the hashes of compactions. A user with the privilege `monitor` must learn no values, and the CRCs of two adjacent
+/// revisions give a short value away. The finding that members differ needs only `differs_at`.
+fn without_hashes(mut view: ClusterView) -> ClusterView {
+    for report in view.members.iter_mut().filter_map(|member| member.report.as_mut()) {
+        report.hashes.clear();
+    }
+    view
 }
 
 /// The view of a member that serves nobody yet.

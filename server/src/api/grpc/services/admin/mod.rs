@@ -6,4 +6,5 @@ pub(crate) mod heap;
 pub(crate) mod history;
 pub(crate) mod location;
 pub(crate) mod migration;
+pub(crate) mod privileges;
 pub(crate) mod space;

@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use kvorum_auth::KeyAccess;
+use kvorum_auth::{KeyAccess, Privilege};
 use kvorum_machine::quota::{Limits, STEP_ITEMS};
 use kvorum_mvcc::{Read, View};
 use kvorum_proto::admin::{
@@ -29,7 +29,7 @@ const ROWS_MAX: u32 = 10_000;
 /// A walk over one key of the index costs about as much as a list of this many bytes.
 const KEY_COST_BYTES: usize = 16;
 
-/// Sums up the keys that the user may read.
+/// Sums up the keys that the user may read, or all keys for a user with the privilege `monitor`.
 pub(crate) async fn measure(call: Call<'_>) -> Result<Bytes, CallError> {
     let request: MeasureRequest = call.decode()?;
     let context = call.context;
@@ -44,7 +44,12 @@ pub(crate) async fn measure(call: Call<'_>) -> Result<Bytes, CallError> {
     let turn = context.turns.read(call.account().client(), size).await?;
     let measuring = context.run_with_slot(turn, move || {
         let access = match user {
-            Some((user, ..)) => auth_state.key_access(user.claim(&auth_state))?,
+            Some((user, ..)) => {
+                let readable = auth_state.key_access(user.claim(&auth_state))?;
+                let is_monitor =
+                    auth_state.check_privilege(user.name(), Privilege::Monitor).is_ok();
+                if is_monitor { KeyAccess::ALL } else { readable }
+            }
             None => KeyAccess::ALL,
         };
         Ok::<_, CallError>(measure_in(&usage_log, &view, &request, &access))
@@ -81,7 +86,7 @@ fn measure_in(
     }
 }
 
-/// Counts the leases of each user. Only a user with the role root learns of others.
+/// Counts the leases of each user. Only a user with the privilege `monitor` learns of others.
 pub(crate) async fn count_leases(call: Call<'_>) -> Result<Bytes, CallError> {
     let CountLeasesRequest { serializable } = call.decode()?;
     let context = call.context;
@@ -89,8 +94,8 @@ pub(crate) async fn count_leases(call: Call<'_>) -> Result<Bytes, CallError> {
     context.admit_read(serializable).await?;
     call.permitted().confirm()?;
     let mut users = context.member.leases_by_user(&call.permit, &context.config);
-    if let Some((own, _)) =
-        call.permit.user().filter(|(own, auth_state)| auth_state.check_root(own).is_err())
+    if let Some((own, auth_state)) = call.permit.user()
+        && auth_state.check_privilege(&own, Privilege::Monitor).is_err()
     {
         users.retain(|row| row.user == *own);
     }

@@ -90,6 +90,16 @@ fn log_omissions(call: &Call<'_>) {
             "a backup in etcd's format has no quotas: set them again after a restore, or use kvorum's format"
         );
     }
+    let role_count = context.reader().auth().state().privileged_roles().count();
+    if role_count > 0
+        && let Some(suppressed) = context.telemetry.warnings.pass("backup without privileges")
+    {
+        warn!(
+            role_count,
+            suppressed,
+            "a backup in etcd's format drops the privileges of roles: grant them again after a restore, or use kvorum's format"
+        );
+    }
 }
 
 /// Makes a backup of what has changed since another one, and starts to stream it.
