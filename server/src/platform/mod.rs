@@ -6,6 +6,7 @@
 //! | `Machine`, `process_usage`, `threads` | `/proc`, control groups | `sysctl` and libproc on macOS; no network counters |
 //! | `DirAlias` | `/proc/self/fd` | a symbolic link in a temporary directory |
 //! | `process_has_spare_cores` | affinity and CPU quota | false |
+//! | `lower_thread_priority` | `nice` | nothing |
 //! | `mounts` | `/proc` | none on macOS |
 //! | `lock_memory`, `abstract_address`, `processes_in` | `mlockall`, abstract sockets, `/proc` | `Unsupported` |
 //!

@@ -103,6 +103,9 @@ pub(crate) fn descriptors_max() -> Option<u64> {
     }
 }
 
+/// Does nothing: outside Linux, `nice` would slow down the whole process.
+pub(crate) fn lower_thread_priority() {}
+
 /// False, because a quota of CPU time cannot be ruled out.
 pub(crate) fn process_has_spare_cores() -> bool {
     false

@@ -2,7 +2,7 @@
 //! replicated auth state ([`kvorum_auth`]), and `grpc/admission` asks both.
 //!
 //! ```text
-//! Authenticate: name, password --> passwords (a blocking thread) --> tokens: issue
+//! Authenticate: name, password --> passwords (a cache, or a thread that hashes) --> tokens: issue
 //! any call:     header `token` --> tokens: find --> identity --> the auth state
 //!               certificate    ------------------> identity --> the auth state
 //! ```
@@ -14,7 +14,6 @@
 //! | certificate | as long as the connection, with `--client-cert-auth`; a token in the request counts more |
 //! | root's password in the request | for that request, if disaster recovery needs its method |
 
-mod guesses;
 mod identity;
 mod jwt;
 mod passwords;
@@ -155,7 +154,7 @@ impl Authenticator {
                 let key = auth_state.token_key();
                 let user = auth_state.user(name);
                 let (key, user) = key.zip(user).ok_or(NotIssued::NoKey)?;
-                tokens.issue(name, user.since(), key, now()).ok_or(NotIssued::NoKey)
+                Ok(tokens.issue(name, user.since(), key, now()))
             }
             Tokens::Jwt(tokens) => tokens
                 .issue(name, auth_state.revision(), now())
@@ -172,6 +171,10 @@ fn now() -> Duration {
 
 /// A new random key for tokens.
 pub(crate) fn new_token_key() -> Option<Vec<u8>> {
+    // AWS-LC seeds its generator from the jitter of the CPU at first use, which delays a login by 100 ms. Only FIPS demands that.
+    if !kvorum_tls::is_fips() {
+        return Some(rand::random::<[u8; 32]>().to_vec());
+    }
     let mut key = vec![0; 32];
     aws_lc_rs::rand::fill(&mut key).ok()?;
     Some(key)

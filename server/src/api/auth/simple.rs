@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use aws_lc_rs::{hmac, rand};
+use aws_lc_rs::hmac;
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
 use kvorum_auth::{AuthState, Secret};
@@ -64,23 +64,16 @@ impl SimpleTokens {
         SimpleTokens { ttl, clock, cached: RwLock::default() }
     }
 
-    /// Makes a token. `now` is the time since 1970. `None` if the system has no random numbers.
-    pub(super) fn issue(
-        &self,
-        name: &str,
-        since: u64,
-        key: &Secret,
-        now: Duration,
-    ) -> Option<String> {
-        let mut random = [0; RANDOM_BYTES];
-        rand::fill(&mut random).ok()?;
+    /// Makes a token. `now` is the time since 1970.
+    pub(super) fn issue(&self, name: &str, since: u64, key: &Secret, now: Duration) -> String {
+        let random: [u8; RANDOM_BYTES] = rand::random();
         let mut content = vec![VERSION];
         content.extend(now.as_secs().to_le_bytes());
         content.extend(since.to_le_bytes());
         content.extend(random);
         content.extend(name.as_bytes());
         let signature = hmac::sign(&hmac_key(key), &content);
-        Some(format!("{}.{}", BASE64.encode(&content), BASE64.encode(signature)))
+        format!("{}.{}", BASE64.encode(&content), BASE64.encode(signature))
     }
 
     /// The user of a token; `None` if the token is not valid.
@@ -202,7 +195,7 @@ mod tests {
     fn a_token_is_valid_at_every_member_and_ends_with_its_key() {
         let (first, second, auth_state) = (member().0, member().0, auth_state(1));
         let now = Duration::from_secs(1_000_000);
-        let token = first.issue("ada", 7, auth_state.token_key().unwrap(), now).unwrap();
+        let token = first.issue("ada", 7, auth_state.token_key().unwrap(), now);
         for tokens in [&first, &second] {
             let found = tokens.find(token.as_bytes(), &auth_state, now).unwrap();
             assert_eq!((found.name.as_ref(), found.proof), ("ada", Proof::Token { since: 7 }));
@@ -215,7 +208,7 @@ mod tests {
     fn a_token_lives_as_long_as_it_is_used() {
         let ((tokens, clock), auth_state) = (member(), auth_state(1));
         let begun = Duration::from_secs(1_000_000);
-        let token = tokens.issue("ada", 7, auth_state.token_key().unwrap(), begun).unwrap();
+        let token = tokens.issue("ada", 7, auth_state.token_key().unwrap(), begun);
         for seconds in [0, 200, 400, 600] {
             clock.store(1 + seconds, Ordering::Relaxed);
             let now = begun + Duration::from_secs(seconds);
@@ -231,7 +224,7 @@ mod tests {
     fn changed_tokens_are_refused() {
         let ((tokens, _), auth_state) = (member(), auth_state(1));
         let now = Duration::from_secs(1_000_000);
-        let token = tokens.issue("ada", 7, auth_state.token_key().unwrap(), now).unwrap();
+        let token = tokens.issue("ada", 7, auth_state.token_key().unwrap(), now);
         for index in 0..token.len() {
             let mut changed = token.clone().into_bytes();
             changed[index] = if changed[index] == b'A' { b'B' } else { b'A' };

@@ -16,4 +16,4 @@ pub(crate) use self::machine::Machine;
 pub(crate) use self::mounts::mounts;
 pub(crate) use self::process::process_usage;
 pub(crate) use self::services::processes_in;
-pub(crate) use self::threads::threads;
+pub(crate) use self::threads::{lower_thread_priority, threads};

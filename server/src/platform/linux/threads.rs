@@ -1,4 +1,4 @@
-//! The threads of this process, from `/proc`.
+//! The threads of this process, from `/proc`, and their priority.
 
 use std::fs;
 
@@ -6,6 +6,15 @@ use crate::platform::Thread;
 
 /// Linux reports CPU times in hundredths of a second.
 const TICKS_PER_SECOND: f64 = 100.0;
+
+/// The niceness of background work. Against one busy thread it still gets a tenth of a core, so it is never starved.
+const BACKGROUND_NICENESS: i32 = 10;
+
+/// Lets other threads run before the calling one, for the rest of its life.
+pub(crate) fn lower_thread_priority() {
+    // On Linux this changes one thread, not the process. If a sandbox forbids the call, the thread keeps its priority.
+    let _ = rustix::process::nice(BACKGROUND_NICENESS);
+}
 
 /// All threads by id. One that ends meanwhile is left out.
 pub(crate) fn threads() -> Option<Vec<Thread>> {

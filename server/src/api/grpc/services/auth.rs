@@ -88,7 +88,7 @@ pub(crate) async fn authenticate(call: Call<'_>) -> Result<Bytes, CallError> {
         if identity.check(&newest).is_err() {
             continue;
         }
-        // Signatures take time, and the first random numbers of a process as much as a password.
+        // The signature of a JWT can take milliseconds.
         let authenticator = authenticator.clone();
         let issuing = spawn_blocking(move || authenticator.issue(identity.name(), &newest));
         let issued = issuing.await.map_err(|_| EtcdError::Stopped)?;
