@@ -10,9 +10,6 @@ use super::access::Access;
 /// A variable with one of these in its name holds a credential, unless it names a file.
 const SECRET_WORDS: [&str; 6] = ["KEY", "SECRET", "TOKEN", "SAS", "PASSWORD", "CONNECTION_STRING"];
 
-/// The byte order mark of UTF-16, as Windows PowerShell writes it.
-const UTF16_MARK: [u8; 2] = [0xff, 0xfe];
-
 /// The record of one attempt to build a client.
 pub(super) struct Inputs {
     /// Each file with its content, or None if it could not be read.
@@ -85,18 +82,7 @@ impl Inputs {
     fn read_text(&mut self, path: &Path) -> io::Result<String> {
         let content = fs::read(path);
         self.files.push((path.to_owned(), content.as_ref().ok().cloned()));
-        Ok(decode(&content?))
-    }
-}
-
-fn decode(content: &[u8]) -> String {
-    match content.strip_prefix(&UTF16_MARK) {
-        Some(rest) => {
-            let pairs = rest.as_chunks().0;
-            let units: Vec<u16> = pairs.iter().copied().map(u16::from_le_bytes).collect();
-            String::from_utf16_lossy(&units)
-        }
-        None => String::from_utf8_lossy(content).trim_start_matches('\u{feff}').to_owned(),
+        Ok(kvorum_types::decode_text(&content?))
     }
 }
 
@@ -116,11 +102,5 @@ mod tests {
         let hidden =
             inputs.hide("PUT https://me:pw@north/a?sig=x <Key>AKIA1</Key> AKIA1-longer why?");
         assert_eq!(hidden, "PUT https://north/a <Key>[hidden]</Key> [hidden] why?");
-    }
-
-    #[test]
-    fn byte_order_marks_are_removed() {
-        assert_eq!(decode(b"\xef\xbb\xbf[a]"), "[a]");
-        assert_eq!(decode(b"\xff\xfe[\0a\0]\0"), "[a]");
     }
 }
