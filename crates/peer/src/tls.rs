@@ -97,13 +97,14 @@ impl PeerTls {
         }
     }
 
-    /// Performs the handshake with a member that has connected, and checks that its certificate belongs to its address.
+    /// Performs the handshake with a member that has connected, and checks that its certificate belongs to its address,
+    /// unless peers are admitted by URI.
     async fn accept_tls(&self, tls: &Tls, socket: Socket) -> io::Result<Socket> {
         let from = socket.remote_address();
         let refused = match socket.accept_tls(tls).await {
             Ok(socket) => {
-                let certificate =
-                    socket.peer_certificate().filter(|_| !self.skips_addresses).cloned();
+                let checks_address = !self.skips_addresses && !tls.admits_by_uri();
+                let certificate = socket.peer_certificate().filter(|_| checks_address).cloned();
                 let (Some(certificate), Some(from)) = (certificate, from) else {
                     return Ok(socket);
                 };

@@ -11,6 +11,9 @@ use crate::x509::X509;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
+/// The longest validity of a short-lived certificate: a week, and a day for backdating. Nobody renews such a certificate by hand.
+const SHORT_LIFETIME_MAX: Duration = Duration::from_secs(8 * DAY.as_secs());
+
 /// A certificate that is in use, and the file it is from.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Certificate {
@@ -28,9 +31,16 @@ pub struct Certificate {
     pub not_after: SystemTime,
 }
 
-impl Certificate {
+/// A certificate with the length of its validity, for which the released [`Certificate`] has no field.
+#[derive(Clone)]
+pub(crate) struct Dated {
+    pub(crate) certificate: Certificate,
+    lifetime: Duration,
+}
+
+impl Dated {
     /// Reads a certificate in DER. `None`: it is damaged.
-    pub(crate) fn parse(der: &[u8], file: &Path) -> Option<Certificate> {
+    pub(crate) fn parse(der: &[u8], file: &Path) -> Option<Dated> {
         let (_, parsed) = X509Certificate::from_der(der).ok()?;
         let common_name = parsed.subject().iter_common_name().last();
         let common_name = common_name.and_then(|name| name.as_str().ok()).map(str::to_owned);
@@ -44,16 +54,30 @@ impl Certificate {
                 _ => {}
             }
         }
-        Some(Certificate {
+        let certificate = Certificate {
             file: file.to_owned(),
             subject: parsed.subject().to_string(),
             common_name,
             dns_names,
             ip_addresses,
             not_after: moment(parsed.validity().not_after.timestamp()),
-        })
+        };
+        let not_before = moment(parsed.validity().not_before.timestamp());
+        let lifetime = certificate.not_after.duration_since(not_before).unwrap_or_default();
+        Some(Dated { certificate, lifetime })
     }
 
+    pub(crate) fn is_short_lived(&self) -> bool {
+        self.lifetime <= SHORT_LIFETIME_MAX
+    }
+
+    /// True in the last tenth of the validity, and after it. Issuers renew long before: SPIRE at half, cert-manager at two thirds.
+    pub(crate) fn is_overdue(&self, now: SystemTime) -> bool {
+        now + self.lifetime / 10 >= self.certificate.not_after
+    }
+}
+
+impl Certificate {
     /// Whole days until the certificate expires; negative once it has expired.
     pub fn days_left(&self, now: SystemTime) -> i64 {
         let days =

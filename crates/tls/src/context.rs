@@ -2,6 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
@@ -13,13 +14,14 @@ use rustls::{ClientConfig, HandshakeKind};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::{TlsConnector, TlsStream};
 
-use crate::certificate::{Certificate, public_key};
+use crate::certificate::{Certificate, Dated, public_key};
 use crate::error::TlsError;
 use crate::files::{File, Files, KeyPairFiles};
 use crate::refusal::of_server;
 use crate::revocation::Revoked;
 use crate::server::Server;
 use crate::settings::Settings;
+use crate::uri::AllowedUris;
 use crate::verifier::Verifier;
 use crate::x509::PublicKey;
 
@@ -29,6 +31,8 @@ const READS_MAX: usize = 3;
 /// Accepts and opens TLS connections, with the certificates that were read last.
 pub struct Tls {
     settings: Settings,
+    /// No field of `settings`, because released programs can name all of those.
+    uris: Option<AllowedUris>,
     loaded: ArcSwap<Loaded>,
     last_read: Mutex<LastRead>,
 }
@@ -39,8 +43,8 @@ struct Loaded {
     server: Option<Server>,
     connector: TlsConnector,
     verifier: Arc<Verifier>,
-    own_certificates: Vec<Certificate>,
-    ca_certificates: Vec<Certificate>,
+    own_certificates: Vec<Dated>,
+    ca_certificates: Vec<Dated>,
 }
 
 /// The result of the last read. It is kept so that a broken file is reported once.
@@ -60,10 +64,16 @@ pub enum Refreshed {
 impl Tls {
     /// Reads the files. This blocks.
     pub fn load(settings: Settings) -> Result<Tls, TlsError> {
-        let (files, loaded) = read(&settings);
+        Tls::load_with_uris(settings, None)
+    }
+
+    /// Like [`Tls::load`]. With `uris`, clients and servers must have one of these URIs, and the host name of a server does not
+    /// matter.
+    pub fn load_with_uris(settings: Settings, uris: Option<AllowedUris>) -> Result<Tls, TlsError> {
+        let (files, loaded) = read(&settings, uris.as_ref());
         let loaded = ArcSwap::from_pointee(loaded?);
         let last_read = Mutex::new(files.ok_or_else(String::new));
-        Ok(Tls { settings, loaded, last_read })
+        Ok(Tls { settings, uris, loaded, last_read })
     }
 
     /// Reads the files again. This blocks.
@@ -76,7 +86,7 @@ impl Tls {
         if found == *last_read {
             return Refreshed::Unchanged;
         }
-        let (files, loaded) = read(&self.settings);
+        let (files, loaded) = read(&self.settings, self.uris.as_ref());
         match loaded {
             Ok(loaded) => {
                 *last_read = files.map_or(found, Ok);
@@ -96,22 +106,43 @@ impl Tls {
         &self.settings
     }
 
+    /// True if the other side is identified by the URI in its certificate, and not by its address.
+    pub fn admits_by_uri(&self) -> bool {
+        self.uris.is_some()
+    }
+
     /// The loaded certificates: the own ones, and those of the trusted CAs if a file names them.
     pub fn certificates(&self) -> Vec<Certificate> {
         let loaded = self.loaded.load();
-        [&loaded.own_certificates[..], &loaded.ca_certificates].concat()
+        let all = loaded.own_certificates.iter().chain(&loaded.ca_certificates);
+        all.map(|dated| dated.certificate.clone()).collect()
     }
 
     /// Like [`Tls::certificates`], without the CAs that neither an own chain nor a handshake has needed. The CA that
     /// expires last always counts.
     pub fn certificates_in_use(&self) -> Vec<Certificate> {
+        let own = self.loaded.load().own_certificates.clone();
+        own.into_iter().chain(self.cas_in_use()).map(|dated| dated.certificate).collect()
+    }
+
+    /// Like [`Tls::certificates_in_use`], without the short-lived certificates whose automatic renewal is not overdue. The
+    /// expiry of the rest needs an operator's attention.
+    pub fn certificates_to_renew(&self, now: SystemTime) -> Vec<Certificate> {
+        // An issuer that rotates its CA every day leaves the old one in the bundle until after it has expired.
+        let mut cas = self.cas_in_use();
+        let last_end = cas.iter().map(|ca| ca.certificate.not_after).max();
+        cas.retain(|ca| !ca.is_short_lived() || Some(ca.certificate.not_after) == last_end);
+
+        let own = self.loaded.load().own_certificates.clone();
+        let needs_operator = |dated: &Dated| !dated.is_short_lived() || dated.is_overdue(now);
+        own.into_iter().chain(cas).filter(needs_operator).map(|dated| dated.certificate).collect()
+    }
+
+    fn cas_in_use(&self) -> Vec<Dated> {
+        let Some(file) = &self.settings.trusted_ca else { return Vec::new() };
         let loaded = self.loaded.load();
-        let mut certificates = loaded.own_certificates.clone();
-        if let Some(file) = &self.settings.trusted_ca {
-            let used = loaded.verifier.trusted.in_use();
-            certificates.extend(used.iter().filter_map(|ca| Certificate::parse(&ca.der, file)));
-        }
-        certificates
+        let used = loaded.verifier.trusted.in_use();
+        used.iter().filter_map(|ca| Dated::parse(&ca.der, file)).collect()
     }
 
     /// Performs the handshake of a server. The caller limits the time.
@@ -166,14 +197,17 @@ impl Tls {
 }
 
 /// Reads the files until they fit together, or until they stay as they are. Returns what was read last as well.
-fn read(settings: &Settings) -> (Option<Files>, Result<Loaded, TlsError>) {
+fn read(
+    settings: &Settings,
+    uris: Option<&AllowedUris>,
+) -> (Option<Files>, Result<Loaded, TlsError>) {
     let mut before = None;
     for _ in 1..READS_MAX {
         let files = match Files::read(settings) {
             Ok(files) => files,
             Err(error) => return (None, Err(error)),
         };
-        let loaded = Loaded::new(settings, &files);
+        let loaded = Loaded::new(settings, uris, &files);
         if loaded.is_ok() || before.as_ref() == Some(&files) {
             return (Some(files), loaded);
         }
@@ -181,7 +215,7 @@ fn read(settings: &Settings) -> (Option<Files>, Result<Loaded, TlsError>) {
     }
     match Files::read(settings) {
         Ok(files) => {
-            let loaded = Loaded::new(settings, &files);
+            let loaded = Loaded::new(settings, uris, &files);
             (Some(files), loaded)
         }
         Err(error) => (None, Err(error)),
@@ -189,7 +223,11 @@ fn read(settings: &Settings) -> (Option<Files>, Result<Loaded, TlsError>) {
 }
 
 impl Loaded {
-    fn new(settings: &Settings, files: &Files) -> Result<Loaded, TlsError> {
+    fn new(
+        settings: &Settings,
+        uris: Option<&AllowedUris>,
+        files: &Files,
+    ) -> Result<Loaded, TlsError> {
         let provider = settings.protocol.provider();
         let trusted = match &files.trusted_ca {
             Some(file) => file.certificates()?,
@@ -209,6 +247,7 @@ impl Loaded {
             &trusted,
             revoked,
             settings.allowed.clone(),
+            uris.cloned(),
             settings.skip_verification,
             &provider,
         ));
@@ -274,10 +313,10 @@ fn certified_key(
 }
 
 /// The fields of the certificates in a file.
-fn facts(file: &File) -> Result<Vec<Certificate>, TlsError> {
+fn facts(file: &File) -> Result<Vec<Dated>, TlsError> {
     let certificates = file.certificates()?;
     let parsed = certificates.iter().zip(1..).map(|(certificate, number)| {
-        Certificate::parse(certificate, &file.path)
+        Dated::parse(certificate, &file.path)
             .ok_or_else(|| TlsError::BadCertificate { path: file.path.clone(), number })
     });
     parsed.collect()

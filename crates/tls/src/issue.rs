@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
-    KeyPair, KeyUsagePurpose,
+    KeyPair, KeyUsagePurpose, SanType,
 };
 
 use crate::error::TlsError;
@@ -88,8 +88,23 @@ impl Ca {
         purpose: Purpose,
         validity: (SystemTime, SystemTime),
     ) -> Result<Issued, TlsError> {
+        self.issue_with_uris(common_name, hosts, &[], purpose, validity)
+    }
+
+    /// Like [`Ca::issue`], with URIs among the alternative names, such as a SPIFFE ID.
+    pub fn issue_with_uris(
+        &self,
+        common_name: &str,
+        hosts: Vec<String>,
+        uris: &[&str],
+        purpose: Purpose,
+        validity: (SystemTime, SystemTime),
+    ) -> Result<Issued, TlsError> {
         let key = KeyPair::generate().map_err(failed)?;
         let mut params = params(common_name, hosts, purpose, validity)?;
+        for uri in uris {
+            params.subject_alt_names.push(SanType::URI((*uri).try_into().map_err(failed)?));
+        }
         params.use_authority_key_identifier_extension = true;
         let certificate = params.signed_by(&key, &self.0).map_err(failed)?;
         Ok(Issued { certificate: certificate.pem(), key: key.serialize_pem() })

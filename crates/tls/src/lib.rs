@@ -49,6 +49,7 @@ mod refusal;
 mod revocation;
 mod server;
 mod settings;
+mod uri;
 mod verifier;
 mod x509;
 
@@ -62,6 +63,7 @@ pub use issue::{Ca, Issued, Purpose, self_signed};
 pub use protocol::{Protocol, ProtocolError, Version, is_fips};
 pub use refusal::{Refusal, is_tls};
 pub use settings::{Allowed, KeyPair, Settings};
+pub use uri::{AllowedUris, SubjectNames, UriError};
 
 /// The former name of [`Ca`].
 #[cfg(feature = "server")]

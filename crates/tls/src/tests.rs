@@ -444,3 +444,71 @@ async fn a_ca_is_in_use_once_an_own_chain_or_a_handshake_has_needed_it() {
     assert!(matches!(server.refresh(), Refreshed::Replaced));
     assert_eq!(in_use(), ["clients", "first", "last", "server"]);
 }
+
+/// A port whose certificate has these URIs and no host name, and that admits `allowed`.
+fn workload(files: &Files, uris: &[&str], allowed: &[&str]) -> Tls {
+    let validity = (SystemTime::now() - HOUR, SystemTime::now() + HOUR);
+    let issued = files.ca.issue_with_uris("", Vec::new(), uris, Purpose::Both, validity).unwrap();
+    let allowed: Vec<String> = allowed.iter().map(|uri| (*uri).to_owned()).collect();
+    let settings = files.settings(Some(files.write("workload", &issued)));
+    Tls::load_with_uris(settings, Some(AllowedUris::new(&allowed).unwrap())).unwrap()
+}
+
+#[tokio::test]
+async fn peers_are_admitted_by_exact_uri_or_by_path_prefix_in_both_directions() {
+    let files = Files::new();
+    let allowed = ["spiffe://example.org/exact", "spiffe://example.org/kvorum/"];
+    let member = workload(&files, &["spiffe://example.org/kvorum/m1"], &allowed);
+    for (uris, refusal) in [
+        (&["spiffe://example.org/exact"][..], None),
+        (&["spiffe://example.org/kvorum/zone/m2"], None),
+        (&["spiffe://example.org/exact/child"], Some("is not in --peer-cert-allowed-uri")),
+        (&["spiffe://example.org/kvorum"], Some("is not in")),
+        (&["spiffe://example.org/kvorum-test/m2"], Some("is not in")),
+        (&["spiffe://example.org.example.org/kvorum/m2"], Some("is not in")),
+        (&["spiffe://example.org/kvorum/../web"], Some("is not of the form")),
+        (&["spiffe://example.org/kvorum/%2e%2e/web"], Some("is not of the form")),
+        (&["root"], Some("is not of the form")),
+        (&["spiffe://example.org/exact", "spiffe://example.org/web"], Some("has 2 URIs")),
+        (&[], Some("has no URI")),
+    ] {
+        let other = workload(&files, uris, &allowed);
+        for verdict in [meet(&member, &other).await.0, meet(&other, &member).await.1] {
+            let reason = verdict.err().map(|error| Refusal::of(&error).to_string());
+            assert_eq!(reason.is_some(), refusal.is_some(), "{uris:?}: {reason:?}");
+            assert!(reason.unwrap_or_default().contains(refusal.unwrap_or_default()), "{uris:?}");
+        }
+    }
+}
+
+#[test]
+fn a_trust_domain_alone_cannot_be_allowed() {
+    for entry in [
+        "spiffe://example.org",
+        "spiffe://example.org/",
+        "spiffe://example.org//",
+        "spiffe://example.org/*",
+        "spiffe://",
+    ] {
+        assert_eq!(AllowedUris::new(&[entry.to_owned()]), Err(entry));
+    }
+}
+
+#[test]
+fn a_short_lived_certificate_needs_the_operator_only_when_its_renewal_is_overdue() {
+    let files = Files::new();
+    // The certificate was signed by the CA of one hour, which the issuer has since replaced by one of a day.
+    let next_ca = Ca::new("next", HOUR * 24).unwrap();
+    fs::write(files.path("ca.pem"), files.ca.certificate() + &next_ca.certificate()).unwrap();
+    let to_renew = |hours_old: i64, after: Duration| {
+        let pair = files.issue("svid", Purpose::Both, -hours_old, 10);
+        let certificates = Tls::load(files.settings(Some(pair)))
+            .unwrap()
+            .certificates_to_renew(SystemTime::now() + after);
+        certificates.into_iter().filter_map(|it| it.common_name).collect::<Vec<_>>().join(",")
+    };
+    assert_eq!(to_renew(10, HOUR * 7), "");
+    assert_eq!(to_renew(10, HOUR * 9), "svid");
+    assert_eq!(to_renew(10, HOUR * 23), "svid,next");
+    assert_eq!(to_renew(365 * 24, Duration::ZERO), "svid");
+}

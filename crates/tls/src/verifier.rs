@@ -1,30 +1,36 @@
 //! The decision whether the other side's certificate is accepted.
 
+use std::sync::Arc;
+
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{
     CryptoProvider, WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key,
 };
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
+use rustls::{
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, SignatureScheme,
+};
 
 use crate::chain::{Fault, Problem, Trusted, Usage};
 use crate::names::has_name;
 use crate::revocation::Revoked;
 use crate::settings::Allowed;
+use crate::uri::AllowedUris;
 use crate::x509::X509;
 
 /// Checks the certificates of clients, and those of servers.
 ///
 /// - A certificate is accepted if it has a valid chain for this usage, nobody has revoked it or an intermediate one, and
 ///   it has an allowed name.
-/// - The name of a server must be the one that was connected to.
+/// - The name of a server must be the one that was connected to, unless the other side is identified by its URI.
 #[derive(Debug)]
 pub(crate) struct Verifier {
     pub(crate) trusted: Trusted,
     algorithms: WebPkiSupportedAlgorithms,
     revoked: Revoked,
     allowed: Allowed,
+    uris: Option<AllowedUris>,
     skip_servers: bool,
 }
 
@@ -34,12 +40,13 @@ impl Verifier {
         trusted: &[CertificateDer<'_>],
         revoked: Revoked,
         allowed: Allowed,
+        uris: Option<AllowedUris>,
         skip_servers: bool,
         provider: &CryptoProvider,
     ) -> Verifier {
         let algorithms = provider.signature_verification_algorithms;
         let trusted = Trusted::new(trusted, algorithms.all);
-        Verifier { trusted, algorithms, revoked, allowed, skip_servers }
+        Verifier { trusted, algorithms, revoked, allowed, uris, skip_servers }
     }
 
     /// Marks the CAs of an own chain as used.
@@ -67,6 +74,10 @@ impl Verifier {
         }
         if !self.allowed.allows(&leaf) {
             return Err(CertificateError::NotValidForName.into());
+        }
+        if let Some(uris) = &self.uris {
+            uris.check(&leaf)
+                .map_err(|error| CertificateError::Other(OtherError(Arc::new(error))))?;
         }
         Ok(leaf)
     }
@@ -155,7 +166,7 @@ impl ServerCertVerifier for Verifier {
         }
         let names =
             self.verify(certificate, intermediates, Usage::Server, now)?.extensions.alt_names;
-        if has_name(&names, &server_name.to_str()) {
+        if self.uris.is_some() || has_name(&names, &server_name.to_str()) {
             return Ok(ServerCertVerified::assertion());
         }
         let hosts = names.hosts.iter().map(|host| host.escape_debug().to_string());
