@@ -9,8 +9,8 @@ use crate::doctor::facts::{Facts, Writes};
 use crate::doctor::finding::{Finding, Findings};
 use crate::doctor::member::Member;
 use crate::doctor::rules::{
-    backups, capacity, deployment, endpoints, members, precautions, quorum, replication, storage,
-    witness,
+    backups, capacity, deployment, endpoints, identities, members, precautions, quorum,
+    replication, storage, witness,
 };
 
 /// The result of an examination.
@@ -42,6 +42,7 @@ pub fn diagnose(answers: &[Answer]) -> Diagnosis {
     capacity::check(&facts, &mut findings);
     backups::check(&facts, &mut findings);
     precautions::check(&facts, &mut findings);
+    identities::check(&facts, &mut findings);
     let Findings(mut findings) = findings;
     findings.sort_by_key(|finding| Reverse(finding.severity));
     Diagnosis {

@@ -5,6 +5,7 @@ pub(crate) mod capacity;
 mod catch_up;
 pub(crate) mod deployment;
 pub(crate) mod endpoints;
+pub(crate) mod identities;
 pub(crate) mod members;
 pub(crate) mod precautions;
 pub(crate) mod quorum;

@@ -2,6 +2,7 @@
 
 mod catch_up;
 mod deployment;
+mod identities;
 mod outages;
 mod sample;
 mod storage;
