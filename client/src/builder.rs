@@ -1,5 +1,6 @@
 //! Builder of a client: endpoints, certificates, user, time limits, and the view of the keys.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -35,6 +36,7 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 pub struct ClientBuilder {
     config: Config,
     tls: Option<TlsConfig>,
+    token_file: Option<PathBuf>,
     namespace: Bytes,
     has_ordered_reads: bool,
     requires_leader: bool,
@@ -46,6 +48,7 @@ impl Client {
         ClientBuilder {
             config: Config::new::<String>([]),
             tls: None,
+            token_file: None,
             namespace: Bytes::new(),
             has_ordered_reads: false,
             requires_leader: false,
@@ -78,6 +81,11 @@ impl ClientBuilder {
         let credentials = Credentials { user: user.into(), password: password.into() };
         self.config.credentials = Some(credentials);
         self
+    }
+
+    /// Sends the token in this file instead of a user and a password: see [`Client::with_token_file`].
+    pub fn token_file(self, path: impl Into<PathBuf>) -> ClientBuilder {
+        ClientBuilder { token_file: Some(path.into()), ..self }
     }
 
     /// Sets the deadline of a call, including the wait for a connection and all retries. Default: 5 seconds. A longer time
@@ -125,13 +133,16 @@ impl ClientBuilder {
     }
 
     /// Creates the client, without connecting. Fails with [`Error::NoEndpoints`], [`Error::InvalidEndpoint`],
-    /// [`Error::InvalidCertificate`], or [`Error::InvalidSetting`] for a limit of zero.
+    /// [`Error::InvalidCertificate`], or [`Error::InvalidSetting`] for a limit of zero or an unusable token file.
     pub fn build(self) -> Result<Client, Error> {
         self.check()?;
         let mut client = match self.tls {
             Some(tls) => Client::with_tls(self.config, tls)?,
             None => Client::new(self.config)?,
         };
+        if let Some(path) = self.token_file {
+            client = client.with_token_file(path)?;
+        }
         if !self.namespace.is_empty() {
             client = client.with_namespace(self.namespace);
         }
@@ -176,6 +187,9 @@ impl ClientBuilder {
         }
         if user == Some("") {
             return Err(invalid("user", "it must not be empty"));
+        }
+        if user.is_some() && self.token_file.is_some() {
+            return Err(invalid("token file", "it cannot be combined with a user"));
         }
         Ok(())
     }

@@ -97,7 +97,7 @@ impl Client {
         };
         let mut opened = open(token.clone()).await.map_err(Error::from);
         let refusal = opened.as_ref().err().and_then(Error::etcd);
-        if self.session.can_sign_in() && refusal.is_some_and(asks_for_new_token) {
+        if self.session.can_renew_token() && refusal.is_some_and(asks_for_new_token) {
             self.session.replace(self, token, Instant::now() + self.timeout()).await?;
             opened = open(self.session.token()).await.map_err(Error::from);
         }

@@ -89,7 +89,7 @@ impl Reconnector {
         }
         let error = Error::from(status);
         let refuses_token = error.etcd().is_some_and(asks_for_new_token);
-        if refuses_token && self.client.session.can_sign_in() && self.failures.token_refused() {
+        if refuses_token && self.client.session.can_renew_token() && self.failures.token_refused() {
             StreamError::NewToken
         } else {
             StreamError::Failed(error)

@@ -64,7 +64,7 @@ impl Client {
     {
         let begin = || {
             let endpoint_count = self.connections.endpoint_count();
-            Attempts::new(class, endpoint_count, self.session.can_sign_in())
+            Attempts::new(class, endpoint_count, self.session.can_renew_token())
                 .with_token(self.session.uses_token())
         };
         // Most calls succeed at once, and need none of this.

@@ -11,6 +11,7 @@ mod call;
 mod proxy;
 mod session;
 mod settings;
+mod token_file;
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

@@ -1,16 +1,18 @@
 //! Authentication tokens: signing in with a user and password, and replacing a token that a server refuses.
 //!
-//! A server knows the user of a request in one of four ways:
+//! A server knows the user of a request in one of five ways:
 //!
 //! | the client has | it sends | if the server refuses |
 //! |---|---|---|
 //! | [`Credentials`] | a token from the servers | signs in again, and repeats the request |
 //! | a token of the program, by [`Client::with_token`] | that token | returns the error |
+//! | a token file, by [`Client::with_token_file`] | the token in the file | reads the file again, and repeats the request |
 //! | [`Credentials`], after [`Client::sending_password`] | the password | signs in, and repeats the request |
 //! | only a certificate | nothing | repeats the request if the rules changed meanwhile |
 //!
 //! Repeating is safe, also for writes: a server refuses a token before it changes anything.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -20,18 +22,19 @@ use kvorum_proto::errors::EtcdError;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 use tonic::Status;
-use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
+use tonic::metadata::{MetadataMap, MetadataValue};
 
 use super::Client;
+use super::token_file::{Token, TokenFile, to_metadata};
 use crate::config::Credentials;
 use crate::error::Error;
 use crate::retry::Class;
 
-type Token = MetadataValue<Ascii>;
-
 /// The authentication token shared by the clones of a client, and the credentials for getting another.
 pub(crate) struct Session {
     credentials: Option<Credentials>,
+    /// The other source of tokens. A session has at most one of the two.
+    token_file: Option<TokenFile>,
     token: std::sync::Mutex<Option<Token>>,
     /// Locked while a token is requested, so that calls that fail together request only one.
     signing_in: Mutex<()>,
@@ -45,6 +48,7 @@ impl Session {
     pub(crate) fn new(credentials: Option<Credentials>) -> Session {
         Session {
             credentials,
+            token_file: None,
             token: std::sync::Mutex::default(),
             signing_in: Mutex::default(),
             is_signed_in: AtomicBool::new(false),
@@ -57,8 +61,9 @@ impl Session {
         self.credentials.is_some() || self.token().is_some()
     }
 
-    pub(crate) fn can_sign_in(&self) -> bool {
-        self.credentials.is_some()
+    /// True if there may be another token after a server has refused one.
+    pub(crate) fn can_renew_token(&self) -> bool {
+        self.credentials.is_some() || self.token_file.is_some()
     }
 
     pub(crate) fn token(&self) -> Option<Token> {
@@ -77,8 +82,14 @@ impl Session {
         metadata.insert_bin("kvorum-password-bin", password);
     }
 
-    /// Signs in before the first call, or waits while another call gets a new token. Does nothing without credentials.
+    /// Signs in before the first call, or waits while another call gets a new token. With a token file, reads that if it is
+    /// time to.
     pub(crate) async fn start(&self, client: &Client) -> Result<(), Error> {
+        if let Some(file) = &self.token_file
+            && file.claim_read()
+        {
+            self.reread(file).await;
+        }
         let Some(credentials) = &self.credentials else { return Ok(()) };
         if self.is_signed_in.load(Ordering::Acquire) {
             return Ok(());
@@ -98,6 +109,9 @@ impl Session {
         refused: Option<Token>,
         deadline: Instant,
     ) -> Result<(), Error> {
+        if let Some(file) = &self.token_file {
+            self.reread(file).await;
+        }
         let Some(credentials) = &self.credentials else { return Ok(()) };
         let _signing_in = self.signing_in.lock().await;
         if self.token() != refused {
@@ -107,6 +121,15 @@ impl Session {
         // A sign-in request that carries the refused token would be refused too.
         *self.lock() = None;
         self.sign_in(client, credentials, deadline).await
+    }
+
+    /// Takes the token that the file has now. If it has none, the last token stays.
+    async fn reread(&self, file: &TokenFile) {
+        // One read at a time, so that an older token never replaces a newer one.
+        let _signing_in = self.signing_in.lock().await;
+        if let Some(token) = file.reread().await {
+            *self.lock() = Some(token);
+        }
     }
 
     async fn sign_in(
@@ -166,13 +189,27 @@ impl Client {
         Ok(self.with_session(Some(checked(token)?)))
     }
 
+    /// Returns a client that sends the token in this file, such as a projected service account token of Kubernetes.
+    ///
+    /// The client reads the file again before a call if the last read is a second old, and whenever a server refuses the token.
+    /// So calls, watches and keep-alives continue when another program renews the token. If the file is missing or empty at
+    /// such a read, the last token stays. The first read is made now: it blocks, and fails with [`Error::InvalidSetting`].
+    ///
+    /// As with [`Client::with_token`], the new client shares connections and settings with this one.
+    pub fn with_token_file(&self, path: impl Into<PathBuf>) -> Result<Client, Error> {
+        let (file, token) = TokenFile::open(path.into())?;
+        let session = Session { token_file: Some(file), ..Session::new(None) };
+        *session.lock() = Some(token);
+        Ok(Client { session: Arc::new(session), registries: Arc::default(), ..self.clone() })
+    }
+
     /// Returns a client that sends its password with each request instead of signing in, which needs a quorum.
     ///
     /// kvorum takes that for the status, backups and the doctor's calls. The member checks the
     /// password against its own state. For other calls, and at other servers, the client signs in after all.
     pub fn sending_password(&self) -> Client {
         let mut client = self.clone();
-        if self.session.can_sign_in() {
+        if self.session.credentials.is_some() {
             client.session = Arc::new(Session {
                 is_signed_in: AtomicBool::new(true),
                 sends_password: true,
@@ -215,7 +252,5 @@ impl Client {
 
 /// Checks that a token can be sent as metadata.
 fn checked(token: &str) -> Result<Token, Error> {
-    let is_sendable = !token.is_empty() && token.bytes().all(|byte| byte.is_ascii_graphic());
-    let token = Token::try_from(token).ok().filter(|_| is_sendable);
-    token.ok_or(Error::InvalidToken)
+    to_metadata(token).ok_or(Error::InvalidToken)
 }

@@ -181,7 +181,7 @@ impl Task {
 
     fn received(&mut self, response: WatchResponse) -> Option<StreamEnd> {
         let is_created = response.created && !response.canceled;
-        match self.watches.received(response, self.reconnector.client().session.can_sign_in()) {
+        match self.watches.received(response, self.reconnector.client().session.can_renew_token()) {
             Verdict::Fine => {
                 if is_created {
                     self.reconnector.succeeded();

@@ -54,8 +54,13 @@ enum Kind {
 }
 
 /// Name, kind and help of every global flag, sorted by name.
-const GLOBAL_FLAGS: [(&str, Kind, &str); 22] = [
+const GLOBAL_FLAGS: [(&str, Kind, &str); 23] = [
     ("auth-jwt-token", Kind::Text, "token to send in place of user and password, such as a JWT"),
+    (
+        "auth-jwt-token-file",
+        Kind::File,
+        "file with that token, which is read again when it changes; not in etcdctl",
+    ),
     (
         "cacert",
         Kind::File,
@@ -334,6 +339,11 @@ impl Globals {
     /// Returns the token to send, if one was given. User and password then do not count.
     pub fn token(&self) -> Option<&str> {
         self.text("auth-jwt-token").filter(|token| !token.is_empty())
+    }
+
+    /// Returns the file with the token, if one was given. User and password then do not count.
+    pub fn token_file(&self) -> Option<&str> {
+        self.text("auth-jwt-token-file")
     }
 
     /// Returns the user, and the password if it was given.

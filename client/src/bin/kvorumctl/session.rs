@@ -72,9 +72,15 @@ impl Session {
             Error::NoEndpoints => Failure::connection(error),
             _ => Failure::usage(error),
         })?;
-        let client = match globals.token() {
-            Some(token) => client.with_token(token)?,
-            None => client,
+        let client = match (globals.token(), globals.token_file()) {
+            (Some(token), None) => client.with_token(token)?,
+            (None, Some(path)) => client.with_token_file(path).map_err(Failure::usage)?,
+            (None, None) => client,
+            (Some(_), Some(_)) => {
+                return Err(Failure::usage(
+                    "--auth-jwt-token and --auth-jwt-token-file are mutually exclusive",
+                ));
+            }
         };
         drop(tokio::spawn(warn_if_unreachable(client.clone())));
         let endpoints = globals.endpoints();
@@ -129,7 +135,8 @@ pub fn advice(error: &str) -> &'static str {
 
 /// Returns user and password. As with etcdctl, one that is empty means that there is no user, and so does a token.
 fn credentials(globals: &Globals) -> Result<Option<Credentials>> {
-    let Some((user, password)) = globals.user().filter(|_| globals.token().is_none()) else {
+    let has_token = globals.token().is_some() || globals.token_file().is_some();
+    let Some((user, password)) = globals.user().filter(|_| !has_token) else {
         return Ok(None);
     };
     let password = match password {
