@@ -85,6 +85,7 @@ pub use model::backup::BackupOptions;
 pub(crate) use model::bootstrap::DEFAULT_TOKEN;
 pub use model::bootstrap::{ClusterState, SrvDiscovery};
 pub use model::clients::{Limits, WATCH_PROGRESS_INTERVAL, WATCH_PROGRESS_INTERVAL_MIN};
+pub use model::external::{ExternalIdentities, ExternalJwt};
 pub(crate) use model::gateway::normalize_origin;
 pub use model::gateway::{ConsoleAccess, GatewayOptions, Origins};
 pub use model::identity;

@@ -12,7 +12,10 @@ use kvorum_metrics::Histogram;
 use kvorum_peer::ask_report;
 use kvorum_policy::hashes::{SELF_CHECK_INTERVAL, SelfCheck};
 use kvorum_proto::admin::{ActivityResponse, ClientActivity};
-use kvorum_proto::peer::{CatchUp, ClusterView, LeaseCount, Report, ReportRequest};
+use kvorum_proto::peer::{
+    CatchUp, ClusterView, ExternalIdentities, FlagValue, JwksState, LeaseCount, Report,
+    ReportRequest,
+};
 use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
@@ -38,6 +41,8 @@ pub(crate) struct Doctor {
     busiest: Mutex<Vec<ClientLoad>>,
     comparison: Mutex<SelfCheck>,
     root_password_differs: AtomicBool,
+    /// `None` without `--external-jwks-file`.
+    jwks: Mutex<Option<JwksState>>,
 }
 
 impl Doctor {
@@ -54,6 +59,7 @@ impl Doctor {
             busiest: Mutex::default(),
             comparison: Mutex::default(),
             root_password_differs: AtomicBool::new(false),
+            jwks: Mutex::default(),
         })
     }
 
@@ -86,6 +92,11 @@ impl Doctor {
         self.root_password_differs.store(differs, Ordering::Relaxed);
     }
 
+    /// Records the result of the last read of `--external-jwks-file`.
+    pub(crate) fn observe_jwks(&self, state: JwksState) {
+        *self.jwks.lock() = Some(state);
+    }
+
     pub(crate) fn report(&self) -> Report {
         self.complete(self.sources.member.report())
     }
@@ -102,8 +113,15 @@ impl Doctor {
             uptime_seconds: self.sources.clock.now().saturating_sub(self.started_at).as_secs(),
             differs_at: self.comparison.lock().differs_at.unwrap_or(0),
             root_password_differs: self.root_password_differs.load(Ordering::Relaxed),
+            external_identities: Some(self.external_identities()),
             ..report
         }
+    }
+
+    fn external_identities(&self) -> ExternalIdentities {
+        let flags = self.sources.config.external.shared_flags().into_iter();
+        let flags = flags.map(|(name, value)| FlagValue { name: name.to_owned(), value });
+        ExternalIdentities { flags: flags.collect(), jwks: self.jwks.lock().clone() }
     }
 
     /// The report for a member that asks. The uploader takes its request for an upload.

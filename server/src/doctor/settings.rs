@@ -17,6 +17,7 @@ pub(crate) fn describe_settings(config: &MemberConfig) -> Vec<String> {
         format!("{:?}", config.gateway),
         format!("{:?}", config.security),
         format!("{:?}", config.auth),
+        format!("{:?}", config.external),
         format!("{:?}", config.maintenance),
         format!("{:?}", config.resources),
         format!(

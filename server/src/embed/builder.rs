@@ -20,9 +20,10 @@ use tracing::Dispatch;
 
 use crate::config::{
     AuditOptions, AuthOptions, AutoCompaction, Autopilot, BackupOptions, ClusterState, Config,
-    CorruptionChecks, GatewayOptions, InitialCluster, KeepAlive, LEASE_CHECKPOINT_INTERVAL_MIN,
-    Limits, MemberConfig, MemberOptions, MembershipRules, Profile, Security, ServerUrl,
-    SlowRequests, SrvDiscovery, TlsSettings, TraceOptions, WATCH_PROGRESS_INTERVAL_MIN,
+    CorruptionChecks, ExternalIdentities, GatewayOptions, InitialCluster, KeepAlive,
+    LEASE_CHECKPOINT_INTERVAL_MIN, Limits, MemberConfig, MemberOptions, MembershipRules, Profile,
+    Security, ServerUrl, SlowRequests, SrvDiscovery, TlsSettings, TraceOptions,
+    WATCH_PROGRESS_INTERVAL_MIN,
 };
 use crate::member::spec::MemberSpec;
 use crate::telemetry::dispatch::Logs;
@@ -254,6 +255,12 @@ impl Builder {
     /// Tokens and passwords of users. All members need the same kind of tokens.
     pub fn auth_options(mut self, options: AuthOptions) -> Builder {
         self.spec.config.auth = options;
+        self
+    }
+
+    /// Accepts SPIFFE certificates, or JWTs of another issuer. All members need the same settings.
+    pub fn external_identities(mut self, identities: ExternalIdentities) -> Builder {
+        self.spec.config.external = identities;
         self
     }
 

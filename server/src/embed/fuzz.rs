@@ -18,7 +18,7 @@ use kvorum_types::{ClusterId, MemberId};
 
 use super::server::Server;
 use crate::api::grpc::{deadline, receive};
-use crate::config::{InitialCluster, ServerUrl};
+use crate::config::{ExternalJwt, InitialCluster, ServerUrl};
 use crate::limits::memory::Account;
 use crate::member::join;
 
@@ -67,6 +67,16 @@ pub fn path(text: &[u8]) -> Option<(Option<usize>, Vec<String>)> {
 #[cfg(feature = "gateway")]
 pub fn transaction(json: &[u8]) -> Option<(Bytes, Bytes)> {
     crate::api::http::fuzz::round_trip(json)
+}
+
+/// The `kid` of each usable key in a JWKS file, and the user of `token` under these keys. `None` if the file is refused.
+pub fn external_jwt(
+    jwks: &[u8],
+    token: &[u8],
+    options: &ExternalJwt,
+    now: Duration,
+) -> Option<(Vec<String>, Option<String>)> {
+    crate::api::auth::fuzz_external_jwt(jwks, token, options, now)
 }
 
 /// The request message in a body that arrives in these chunks.

@@ -241,8 +241,7 @@ fn catalog_of(spec: &MemberSpec, dirs: &Dirs, metrics: &Metrics) -> Option<Catal
 
 fn load_authenticator(spec: &MemberSpec) -> Result<Authenticator, StartError> {
     let MemberSpec { config, clock, .. } = spec;
-    let uses_certificates = config.security.clients.tls.as_ref().is_some_and(|tls| tls.client_auth);
-    Authenticator::load(&config.auth, uses_certificates, clock.clone())
+    Authenticator::load(config, clock.clone())
         .map_err(|KeyError { path, reason }| unusable(&path)(io::Error::other(reason)))
 }
 

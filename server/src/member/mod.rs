@@ -21,6 +21,7 @@ pub(crate) mod dirs;
 pub(crate) mod error;
 pub(crate) mod etcd_data;
 pub(crate) mod join;
+mod jwks;
 mod kubernetes;
 #[cfg(feature = "cli")]
 pub(crate) mod leftovers;

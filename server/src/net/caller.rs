@@ -3,6 +3,8 @@
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
+use kvorum_tls::SubjectNames;
+
 use crate::limits::fairness::Client;
 use crate::limits::memory::Account;
 
@@ -11,8 +13,8 @@ use crate::limits::memory::Account;
 pub(crate) struct Caller {
     /// The address; `None` for a Unix socket.
     pub(crate) address: Option<IpAddr>,
-    /// The common name of the client's certificate, which was verified.
-    pub(crate) common_name: Option<Arc<str>>,
+    /// The names in the client's certificate, which was verified.
+    pub(crate) certificate: Option<Arc<SubjectNames>>,
     /// True if the connection uses TLS.
     pub(crate) is_tls: bool,
     /// The memory that the connection holds.
@@ -31,7 +33,7 @@ impl Caller {
             is_tls,
             account,
             address: address.map(|address| address.ip().to_canonical()),
-            common_name: certificate.and_then(kvorum_tls::common_name).map(Into::into),
+            certificate: certificate.and_then(SubjectNames::of).map(Arc::new),
         }
     }
 
@@ -40,9 +42,12 @@ impl Caller {
         Caller { account: self.account.with_client(client), ..self.clone() }
     }
 
-    /// The name of the client where there are no users.
-    pub(crate) fn name(&self) -> String {
-        match (&self.common_name, self.address) {
+    /// The name of the client where there are no users. `by_uri` is true with `--client-cert-uri-user`.
+    pub(crate) fn name(&self, by_uri: bool) -> String {
+        let in_certificate = self.certificate.as_ref().and_then(|names| {
+            if by_uri { names.uri.as_ref().ok() } else { names.common_name.as_ref() }
+        });
+        match (in_certificate, self.address) {
             (Some(name), _) => format!("certificate {name}"),
             (None, Some(address)) => address.to_string(),
             (None, None) => "unix".to_owned(),

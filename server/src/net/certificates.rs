@@ -9,7 +9,9 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use kvorum_metrics::{Family, Gauge};
-use kvorum_tls::{Certificate, KeyPair, Refreshed, Settings, Tls, TlsError, is_fips, self_signed};
+use kvorum_tls::{
+    AllowedUris, Certificate, KeyPair, Refreshed, Settings, Tls, TlsError, is_fips, self_signed,
+};
 use tokio::time::{MissedTickBehavior, interval};
 use tracing::{info, warn};
 
@@ -46,9 +48,9 @@ impl MemberTls {
     ) -> Result<MemberTls, ListenError> {
         let security = &config.security;
         let validity = security.self_signed_validity;
-        let load = |port, name, urls: [&[ServerUrl]; 2], protocols: &[&str]| {
+        let load = |port, name, urls: [&[ServerUrl]; 2], protocols: &[&str], uris| {
             let dir = config.storage.data_dir.join("fixtures").join(name);
-            load_port(port, &dir, hosts(urls), validity, protocols).map_err(|error| {
+            load_port(port, &dir, hosts(urls), validity, protocols, uris).map_err(|error| {
                 let url = urls.into_iter().flatten().find(|url| url.is_tls());
                 ListenError {
                     url: url.map_or_else(|| format!("the {name} port"), ToString::to_string),
@@ -60,20 +62,21 @@ impl MemberTls {
             [&*config.network.listen_client_urls, &*config.network.advertise_client_urls];
         let peer_urls =
             [&*config.network.listen_peer_urls, &*config.network.initial_advertise_peer_urls];
-        let clients = match load(&security.clients, "client", client_urls, &HTTP_PROTOCOLS) {
+        let clients = match load(&security.clients, "client", client_urls, &HTTP_PROTOCOLS, None) {
             Err(error) if !has_given_sockets && !serves_clients_with_tls(config) => {
                 warn!(%error, "the certificates for clients are ignored: they cannot be read, and no URL uses TLS");
                 None
             }
             loaded => loaded?,
         };
-        Ok(MemberTls { clients, peers: load(&security.peers, "peer", peer_urls, &[])? })
+        let uris = config.external.allowed_peer_uris().expect("the settings were checked");
+        Ok(MemberTls { clients, peers: load(&security.peers, "peer", peer_urls, &[], uris)? })
     }
 
-    /// Each file, with the days until its first certificate in use expires.
+    /// Each file, with the days until its first certificate expires that the operator has to renew.
     pub(crate) fn days_left(&self) -> Vec<(String, i64)> {
         let ports: Vec<Arc<Tls>> = self.clients.iter().chain(&self.peers).cloned().collect();
-        let mut firsts = in_order(&ports, Tls::certificates_in_use);
+        let mut firsts = in_order(&ports, |tls| tls.certificates_to_renew(SystemTime::now()));
         firsts.dedup_by(|one, before| one.file == before.file);
         firsts
             .iter()
@@ -99,7 +102,9 @@ impl MemberTls {
             for tls in &ports {
                 refresh(tls);
             }
-            expiry.report(&in_order(&ports, Tls::certificates_in_use), SystemTime::now());
+            let now = SystemTime::now();
+            expiry.measure(&in_order(&ports, Tls::certificates_in_use), now);
+            expiry.warn(&in_order(&ports, |tls| tls.certificates_to_renew(now)), now);
         }
     }
 }
@@ -120,6 +125,7 @@ fn load_port(
     hosts: Vec<String>,
     validity: Duration,
     protocols: &[&str],
+    uris: Option<AllowedUris>,
 ) -> Result<Option<Arc<Tls>>, TlsError> {
     let Some(mut settings) = port.tls.clone() else { return Ok(None) };
     if port.auto && settings.certificate.is_none() {
@@ -128,11 +134,11 @@ fn load_port(
         settings.skip_verification = true;
     }
     settings.application_protocols = protocols.iter().map(|name| (*name).to_owned()).collect();
-    Tls::load(settings).map(Arc::new).map(Some)
+    Tls::load_with_uris(settings, uris).map(Arc::new).map(Some)
 }
 
 /// The certificates of these ports, each once: by file, and the one that expires first before the others.
-fn in_order(ports: &[Arc<Tls>], list: fn(&Tls) -> Vec<Certificate>) -> Vec<Certificate> {
+fn in_order(ports: &[Arc<Tls>], list: impl Fn(&Tls) -> Vec<Certificate>) -> Vec<Certificate> {
     let mut found: Vec<Certificate> = ports.iter().flat_map(|tls| list(tls)).collect();
     let order = |one: &Certificate, next: &Certificate| {
         let times = one.not_after.cmp(&next.not_after);
@@ -181,13 +187,23 @@ struct Expiry {
 }
 
 impl Expiry {
-    fn report(&mut self, certificates: &[Certificate], now: SystemTime) {
+    /// Sets the metric of each file to the days until its first certificate expires.
+    fn measure(&self, certificates: &[Certificate], now: SystemTime) {
         let mut of_file: BTreeMap<&Path, i64> = BTreeMap::new();
-        let mut warned = BTreeMap::new();
         for certificate in certificates {
             let days = certificate.days_left(now);
             let least = of_file.entry(&certificate.file).or_insert(days);
             *least = days.min(*least);
+        }
+        for (file, days) in of_file {
+            self.days_left.with(&[&file.to_string_lossy()]).set(days);
+        }
+    }
+
+    fn warn(&mut self, certificates: &[Certificate], now: SystemTime) {
+        let mut warned = BTreeMap::new();
+        for certificate in certificates {
+            let days = certificate.days_left(now);
             let Some(limit) = WARNING_DAYS.into_iter().filter(|limit| days < *limit).min() else {
                 continue;
             };
@@ -202,9 +218,6 @@ impl Expiry {
                 );
             }
             warned.insert(key, limit);
-        }
-        for (file, days) in of_file {
-            self.days_left.with(&[&file.to_string_lossy()]).set(days);
         }
         self.warned = warned;
     }
@@ -302,12 +315,16 @@ mod tests {
         let days_left = registry.gauges("days", "", &["file"], 4);
         let mut expiry = Expiry { days_left: days_left.clone(), warned: BTreeMap::new() };
         let certificates = [certificate("new", 300), certificate("old", 20)];
-        expiry.report(&certificates, now);
+        let report = |expiry: &mut Expiry, certificates: &[Certificate], now| {
+            expiry.measure(certificates, now);
+            expiry.warn(certificates, now);
+        };
+        report(&mut expiry, &certificates, now);
         assert_eq!(days_left.with(&["ca.pem"]).value(), 20);
         assert_eq!(expiry.warned.values().collect::<Vec<_>>(), [&30]);
-        expiry.report(&certificates, now + DAY * 14);
+        report(&mut expiry, &certificates, now + DAY * 14);
         assert_eq!(expiry.warned.values().collect::<Vec<_>>(), [&7]);
-        expiry.report(&certificates[..1], now + DAY * 14);
+        report(&mut expiry, &certificates[..1], now + DAY * 14);
         assert_eq!(days_left.with(&["ca.pem"]).value(), 286);
         assert!(expiry.warned.is_empty());
     }

@@ -37,6 +37,8 @@ pub(super) struct EndedRequest<'a> {
     pub(super) auth_state: Arc<AuthState>,
     pub(super) outcome: &'static str,
     pub(super) error: Option<&'a str>,
+    /// The reason why its external identity was refused, which the error does not tell.
+    pub(super) reason: Option<String>,
 }
 
 impl AuditLog {
@@ -69,7 +71,8 @@ impl AuditLog {
 
     /// Writes the line of a request, unless the settings leave it out.
     pub(super) fn write(&self, ended: &EndedRequest<'_>) {
-        let EndedRequest { method, content, from, user, auth_state, outcome, error } = ended;
+        let EndedRequest { method, content, from, user, auth_state, outcome, error, reason } =
+            ended;
         let kind = match kind(method) {
             None => return,
             Some(RequestKind::Write) if content.only_reads() && method.ends_with("/Txn") => {
@@ -103,6 +106,7 @@ impl AuditLog {
         line.add("method", method.trim_start_matches('/'));
         line.add("outcome", *outcome);
         line.add_text("error", *error);
+        line.add_text("reason", reason.as_deref());
         line.add_keys(content, options.hash_keys);
         if let Some(lease) = content.lease {
             line.add("lease", lease.to_string());

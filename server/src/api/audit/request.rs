@@ -96,6 +96,10 @@ impl Open {
         // A denied request has no permit, and may have a token that has ended.
         let user = user.or_else(|| self.log.user(&self.credentials, &auth_state));
         let content = Content::of(self.method, message, self.leases.get());
+        let reason = error.and_then(|error| match original(error) {
+            CallError::Unidentified(refusal) => Some(refusal.to_string()),
+            _ => None,
+        });
         let error = error.map(ToString::to_string);
         self.log.write(&EndedRequest {
             method: self.method,
@@ -105,6 +109,7 @@ impl Open {
             auth_state,
             outcome,
             error: error.as_deref(),
+            reason,
         });
     }
 }
@@ -117,12 +122,17 @@ impl Drop for Open {
     }
 }
 
+/// The error of the service behind a lock or an election, or else the error itself.
+fn original(error: &CallError) -> &CallError {
+    if let CallError::Relayed(original) = error { original } else { error }
+}
+
 /// True for errors that tell a client that it may not do something, also when the request is applied.
 fn is_denial(error: &CallError) -> bool {
-    let error: &CallError = if let CallError::Relayed(original) = error { original } else { error };
     matches!(
-        error,
+        original(error),
         CallError::NoPasswordUser
+            | CallError::Unidentified(_)
             | CallError::Etcd(
                 EtcdError::PermissionDenied
                     | EtcdError::AuthFailed

@@ -7,8 +7,10 @@ use base64::prelude::BASE64_STANDARD_NO_PAD;
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use kvorum_auth::{AuthState, Claim};
+use kvorum_tls::SubjectNames;
 
 use super::Name;
+use super::refusal::Refusal;
 use crate::net::caller::Caller;
 
 const TOKEN: HeaderName = HeaderName::from_static("token");
@@ -27,15 +29,15 @@ const BEARER: &[u8] = b"Bearer ";
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Credentials {
     token: Option<HeaderValue>,
-    common_name: Option<Arc<str>>,
+    certificate: Option<Arc<SubjectNames>>,
 }
 
 impl Credentials {
     pub(crate) fn of(headers: &HeaderMap, caller: &Caller) -> Credentials {
         let token = headers.get(TOKEN).or_else(|| headers.get(AUTHORIZATION)).cloned();
         let is_direct = !headers.contains_key(GATEWAY);
-        let common_name = caller.common_name.clone().filter(|_| is_direct);
-        Credentials { token, common_name }
+        let certificate = caller.certificate.clone().filter(|_| is_direct);
+        Credentials { token, certificate }
     }
 
     /// The token, without a prefix.
@@ -44,8 +46,8 @@ impl Credentials {
         Some(token.strip_prefix(BEARER).unwrap_or(token))
     }
 
-    pub(super) fn common_name(&self) -> Option<Name> {
-        self.common_name.clone()
+    pub(super) fn certificate(&self) -> Option<&SubjectNames> {
+        self.certificate.as_deref()
     }
 }
 
@@ -65,10 +67,6 @@ impl Password {
     }
 }
 
-/// A token that was not made here, has expired, or is from before a change that ended it.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) struct InvalidToken;
-
 /// The user that a client has proved to be.
 #[derive(Clone, Debug)]
 pub(crate) struct Identity {
@@ -79,14 +77,15 @@ pub(crate) struct Identity {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Proof {
     /// A token for the user as it was added, or got its password, at this auth revision.
-    Token {
-        since: u64,
-    },
+    Token { since: u64 },
     /// A JWT made at this auth revision.
-    Jwt {
-        revision: u64,
-    },
+    Jwt { revision: u64 },
+    /// The common name of a certificate. As in etcd, the user need not exist.
     Certificate,
+    /// The URI of a certificate.
+    Uri,
+    /// A JWT of another issuer.
+    ExternalJwt,
 }
 
 impl Identity {
@@ -99,14 +98,18 @@ impl Identity {
     }
 
     /// Returns an error if the user has a new password since the token was made, or is gone.
-    pub(crate) fn check(&self, auth_state: &AuthState) -> Result<(), InvalidToken> {
+    pub(crate) fn check(&self, auth_state: &AuthState) -> Result<(), Refusal> {
+        let exists = || auth_state.user(&self.name).is_some();
         match self.proof {
             Proof::Token { since } => {
                 let is_valid =
                     auth_state.user(&self.name).is_some_and(|user| user.since() == since);
-                if is_valid { Ok(()) } else { Err(InvalidToken) }
+                if is_valid { Ok(()) } else { Err(Refusal::OwnToken) }
             }
-            Proof::Jwt { .. } | Proof::Certificate => Ok(()),
+            // Every workload of the issuer has such an identity. One without a user must not even grant leases.
+            Proof::Uri if !exists() => Err(Refusal::UnknownUriUser(self.name.clone())),
+            Proof::ExternalJwt if !exists() => Err(Refusal::UnknownTokenUser(self.name.clone())),
+            Proof::Jwt { .. } | Proof::Certificate | Proof::Uri | Proof::ExternalJwt => Ok(()),
         }
     }
 
@@ -124,7 +127,9 @@ impl Identity {
     pub(crate) fn claim(&self, auth_state: &AuthState) -> Claim<'_> {
         let revision = match self.proof {
             Proof::Jwt { revision } => revision,
-            Proof::Token { .. } | Proof::Certificate => auth_state.revision(),
+            Proof::Token { .. } | Proof::Certificate | Proof::Uri | Proof::ExternalJwt => {
+                auth_state.revision()
+            }
         };
         Claim { user: &self.name, revision }
     }
@@ -135,14 +140,18 @@ mod tests {
     use super::*;
 
     fn shown(headers: &[(&'static str, &'static str)]) -> (Option<String>, Option<Name>) {
-        let caller = Caller { common_name: Some("ada".into()), ..Caller::default() };
+        let names = SubjectNames {
+            common_name: Some("ada".into()),
+            uri: Err(kvorum_tls::UriError::Missing),
+        };
+        let caller = Caller { certificate: Some(Arc::new(names)), ..Caller::default() };
         let headers = headers
             .iter()
             .map(|(name, value)| (HeaderName::from_static(name), HeaderValue::from_static(value)))
             .collect();
         let credentials = Credentials::of(&headers, &caller);
         let token = credentials.token().map(|token| String::from_utf8(token.to_vec()).unwrap());
-        (token, credentials.common_name())
+        (token, credentials.certificate().and_then(|names| names.common_name.clone()))
     }
 
     #[test]

@@ -11,12 +11,16 @@
 //! |---|---|
 //! | simple token | at every member, until its user gets a new password or is deleted, or it is not used for a while |
 //! | JWT | until it expires, or users, roles or permissions change |
-//! | certificate | as long as the connection, with `--client-cert-auth`; a token in the request counts more |
-//! | root's password in the request | for that request, if disaster recovery needs its method |
+//! | JWT of another issuer | until it expires, its key is removed, or its user is deleted |
+//! | certificate, by common name or by URI | as long as the connection, with `--client-cert-auth`; a token in the request counts more |
+//! | a password in the request | for that request, if disaster recovery needs its method |
 
+mod external;
 mod identity;
 mod jwt;
 mod passwords;
+mod refusal;
+mod signing;
 mod simple;
 
 use std::net::IpAddr;
@@ -24,25 +28,38 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use kvorum_auth::AuthState;
-use kvorum_consensus::Clock;
+use kvorum_consensus::{Clock, RepeatLimit};
 use tracing::info;
 
+use self::external::{ExternalTokens, TokenFault};
 use self::identity::Proof;
 use self::jwt::{JwtTokens, VerifyOnly};
 use self::simple::SimpleTokens;
-use crate::config::{AuthOptions, TokenOptions};
+use crate::config::{MemberConfig, TokenOptions};
 use crate::telemetry::printable;
 
-pub(crate) use self::identity::{Credentials, Identity, InvalidToken, Password};
+pub(crate) use self::external::{JwksFile, fuzz as fuzz_external_jwt};
+pub(crate) use self::identity::{Credentials, Identity, Password};
 pub(crate) use self::jwt::KeyError;
 pub(crate) use self::passwords::{PASSWORD_BYTES_MAX, PasswordTooLong, Passwords};
+pub(crate) use self::refusal::Refusal;
 
 /// Finds out who a client is, and makes tokens.
 pub(crate) struct Authenticator {
     pub(crate) passwords: Passwords,
     tokens: Tokens,
-    /// True if the common name of a client's certificate is its user.
-    uses_certificates: bool,
+    /// `None` without `--external-jwks-file`.
+    external_tokens: Option<ExternalTokens>,
+    certificate_user: CertificateUser,
+    /// Clients choose the reasons of refusals, so these lines have a limit of their own, and crowd out no other warning.
+    refusal_lines: RepeatLimit,
+}
+
+/// The field of a client's certificate that names its user.
+enum CertificateUser {
+    Nothing,
+    CommonName,
+    Uri,
 }
 
 enum Tokens {
@@ -62,12 +79,9 @@ pub(crate) enum NotIssued {
 }
 
 impl Authenticator {
-    /// Reads the keys that `options` name.
-    pub(crate) fn load(
-        options: &AuthOptions,
-        uses_certificates: bool,
-        clock: Clock,
-    ) -> Result<Authenticator, KeyError> {
+    /// Reads the keys that `config` names.
+    pub(crate) fn load(config: &MemberConfig, clock: Clock) -> Result<Authenticator, KeyError> {
+        let options = &config.auth;
         let tokens = match &options.tokens {
             TokenOptions::Simple => {
                 Tokens::Simple(SimpleTokens::new(options.token_ttl, clock.clone()))
@@ -75,8 +89,25 @@ impl Authenticator {
             TokenOptions::Jwt(jwt) => Tokens::Jwt(Box::new(JwtTokens::load(jwt)?)),
             TokenOptions::Off => Tokens::Off,
         };
-        let passwords = Passwords::new(options.bcrypt_cost, clock);
-        Ok(Authenticator { passwords, tokens, uses_certificates })
+        let verifies_clients =
+            config.security.clients.tls.as_ref().is_some_and(|tls| tls.client_auth);
+        let certificate_user = match (verifies_clients, config.external.user_from_uri) {
+            (false, _) => CertificateUser::Nothing,
+            (true, false) => CertificateUser::CommonName,
+            (true, true) => CertificateUser::Uri,
+        };
+        Ok(Authenticator {
+            passwords: Passwords::new(options.bcrypt_cost, clock.clone()),
+            tokens,
+            external_tokens: config.external.jwt.as_ref().map(ExternalTokens::load),
+            certificate_user,
+            refusal_lines: RepeatLimit::new(clock),
+        })
+    }
+
+    /// The file with the keys of external JWTs, if the member has one.
+    pub(crate) fn jwks_file(&self) -> Option<Arc<JwksFile>> {
+        self.external_tokens.as_ref().map(|tokens| tokens.file.clone())
     }
 
     /// The user that a client is, under this auth state. `None`: it does not say.
@@ -84,35 +115,80 @@ impl Authenticator {
         &self,
         credentials: &Credentials,
         auth_state: &AuthState,
-    ) -> Result<Option<Identity>, InvalidToken> {
-        if let Some(token) = credentials.token() {
-            let identity = self.find(token, auth_state).ok_or(InvalidToken)?;
-            return identity.check(auth_state).map(|()| Some(identity));
-        }
-        Ok(self.certified_user(credentials))
+    ) -> Result<Option<Identity>, Refusal> {
+        let Some(identity) = self.find(credentials, auth_state)? else { return Ok(None) };
+        identity.check(auth_state)?;
+        Ok(Some(identity))
     }
 
-    /// The user that a client's certificate names, unless it has sent a token.
-    pub(crate) fn certified_user(&self, credentials: &Credentials) -> Option<Identity> {
-        let is_used = self.uses_certificates && credentials.token().is_none();
-        credentials.common_name().filter(|_| is_used).map(Identity::of_certificate)
+    /// The user that a client's certificate names, unless the client has sent a token.
+    pub(crate) fn certified_user(
+        &self,
+        credentials: &Credentials,
+    ) -> Result<Option<Identity>, Refusal> {
+        let Some(names) = credentials.certificate().filter(|_| credentials.token().is_none())
+        else {
+            return Ok(None);
+        };
+        match self.certificate_user {
+            CertificateUser::Nothing => Ok(None),
+            CertificateUser::CommonName => {
+                Ok(names.common_name.clone().map(Identity::of_certificate))
+            }
+            // A URI contains `://`, so it cannot name the user `root`.
+            CertificateUser::Uri => {
+                Ok(Some(Identity { name: names.uri.clone()?, proof: Proof::Uri }))
+            }
+        }
     }
 
     /// The name of the user that a client is or was: its token may have ended with a password or an account.
     pub(crate) fn name(&self, credentials: &Credentials, auth_state: &AuthState) -> Option<Name> {
-        let identity = match credentials.token() {
-            Some(token) => self.find(token, auth_state),
-            None => self.identify(credentials, auth_state).ok().flatten(),
-        };
-        identity.map(|identity| identity.name)
+        self.find(credentials, auth_state).ok().flatten().map(|identity| identity.name)
     }
 
-    fn find(&self, token: &[u8], auth_state: &AuthState) -> Option<Identity> {
-        match &self.tokens {
-            Tokens::Simple(tokens) => tokens.find(token, auth_state, now()),
-            Tokens::Jwt(tokens) => tokens.find(token, now()),
-            Tokens::Off => None,
+    /// Logs why a request from this address was refused. The client is not told.
+    pub(crate) fn log_refusal(&self, from: Option<IpAddr>, refusal: &Refusal) {
+        let reason = refusal.to_string();
+        if let Some(suppressed) = self.refusal_lines.pass(&reason) {
+            let from = from.map_or("unix".to_owned(), |from| from.to_string());
+            info!(from, reason, suppressed, "refused an external identity");
         }
+    }
+
+    /// The user that credentials name, even if that user has been deleted or has a new password.
+    fn find(
+        &self,
+        credentials: &Credentials,
+        auth_state: &AuthState,
+    ) -> Result<Option<Identity>, Refusal> {
+        match credentials.token() {
+            Some(token) => self.find_by_token(token, auth_state).map(Some),
+            None => self.certified_user(credentials),
+        }
+    }
+
+    fn find_by_token(&self, token: &[u8], auth_state: &AuthState) -> Result<Identity, Refusal> {
+        let now = now();
+        let own = || match &self.tokens {
+            Tokens::Simple(tokens) => tokens.find(token, auth_state, now),
+            Tokens::Jwt(tokens) => tokens.find(token, now),
+            Tokens::Off => None,
+        };
+        let Some(external) = &self.external_tokens else { return own().ok_or(Refusal::OwnToken) };
+        let of_external = |name| Identity { name, proof: Proof::ExternalJwt };
+        // The cache comes first. Otherwise each use of an external token could cost a failed check with the member's own key.
+        if let Some(identity) = external.find_verified(token, now).map(of_external).or_else(own) {
+            return Ok(identity);
+        }
+        external.verify(token, now).map(of_external).map_err(|fault| match (fault, &self.tokens) {
+            // These have the shape of the member's own tokens, whose end is routine.
+            (TokenFault::Malformed, Tokens::Simple(_)) if simple::has_shape(token) => {
+                Refusal::OwnToken
+            }
+            (TokenFault::NoIssuer, Tokens::Jwt(_)) => Refusal::OwnToken,
+            (fault, _) => fault.into(),
+        })
     }
 
     /// The user of a password that was sent from this address. None if it is wrong.

@@ -59,6 +59,11 @@ struct Content {
     name: Name,
 }
 
+/// True for a token of two parts, as a simple one has. A JWT has three.
+pub(super) fn has_shape(token: &[u8]) -> bool {
+    token.split(|byte| *byte == b'.').count() == 2
+}
+
 impl SimpleTokens {
     pub(super) fn new(ttl: Duration, clock: Clock) -> SimpleTokens {
         SimpleTokens { ttl, clock, cached: RwLock::default() }

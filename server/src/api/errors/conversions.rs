@@ -10,7 +10,17 @@ use kvorum_machine::{CommandError, RequestError};
 use kvorum_proto::errors::EtcdError;
 
 use super::CallError;
+use crate::api::auth::Refusal;
 use crate::limits::memory::{MemoryError, Shortage};
+
+impl From<Refusal> for CallError {
+    fn from(refusal: Refusal) -> CallError {
+        match refusal {
+            Refusal::OwnToken => EtcdError::InvalidAuthToken.into(),
+            refusal => CallError::Unidentified(Box::new(refusal)),
+        }
+    }
+}
 
 impl From<TimeError> for CallError {
     fn from(error: TimeError) -> CallError {

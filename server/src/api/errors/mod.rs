@@ -12,6 +12,7 @@ use kvorum_catalog::TimeError;
 use kvorum_proto::errors::EtcdError;
 use tonic::{Code, Status};
 
+use super::auth;
 use super::relay::Refusal;
 use crate::limits::memory::Shortage;
 
@@ -124,6 +125,9 @@ pub(crate) enum CallError {
     /// The path names no method that is served.
     #[error(transparent)]
     Method(#[from] MethodError),
+    /// An external identity is refused. The reason is for the logs, and the client gets one of etcd's errors.
+    #[error("{}", .0.for_client())]
+    Unidentified(Box<auth::Refusal>),
     /// A password for a user that has none. Without etcd's prefix, and `Unknown`, as etcd's servers send it.
     #[error("auth: authentication failed, password was given for no password user")]
     NoPasswordUser,
@@ -273,6 +277,7 @@ impl CallError {
     pub(crate) fn code(&self) -> Code {
         match self {
             CallError::Etcd(error) => code_sent(*error),
+            CallError::Unidentified(refusal) => code_sent(refusal.for_client()),
             CallError::StreamSortOrder
             | CallError::StreamRevisionFilter
             | CallError::WhileMigrating

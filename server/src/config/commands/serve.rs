@@ -11,7 +11,7 @@ use crate::config::flags::help;
 use crate::config::flags::settings::{Diagnostics, EtcdOnlySetting, Settings, has_prefix};
 use crate::config::flags::table::find;
 use crate::config::model::{
-    MemberConfig, audit, auth, autopilot, backup, clients, feature_gates, gateway, logs,
+    MemberConfig, audit, auth, autopilot, backup, clients, external, feature_gates, gateway, logs,
     maintenance, raft, resources, security, telemetry, traces,
 };
 use crate::config::no_effect;
@@ -137,6 +137,8 @@ pub(super) fn member(
     let (auth, auth_warnings) = auth::auth(settings)?;
     config.auth = auth;
     diagnostics.warnings.extend(auth_warnings);
+    config.external = external::read(settings)?;
+    config.external.check(&config.security)?;
     if settings.text("discovery-srv").is_some() && settings.text("initial-cluster").is_some() {
         return Err(RequestError::ManyBootstraps);
     }

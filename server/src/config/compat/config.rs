@@ -15,6 +15,7 @@ use crate::config::model::autopilot::Role;
 use crate::config::model::backup::BackupOptions;
 use crate::config::model::bootstrap::{BootstrapConfig, ClusterState, SrvDiscovery};
 use crate::config::model::clients::{ClientConfig, Limits};
+use crate::config::model::external::ExternalIdentities;
 use crate::config::model::gateway::GatewayOptions;
 use crate::config::model::initial_cluster::InitialCluster;
 use crate::config::model::logs::{LogConfig, LogOptions, LogOutput, Rotation};
@@ -48,6 +49,8 @@ pub struct MemberOptions {
     pub operations: Operations,
     /// Tokens and passwords of users.
     pub auth: AuthOptions,
+    /// SPIFFE certificates, and JWTs of another issuer.
+    pub external_identities: ExternalIdentities,
     /// The audit log. `None`: there is none.
     pub audit: Option<AuditOptions>,
     /// Autopilot, priority as a leader, and observing.
@@ -245,6 +248,7 @@ impl MemberOptions {
             process,
             operations,
             auth: member.auth,
+            external_identities: member.external,
             audit: member.audit,
             role: member.role,
             backup: member.backup,
@@ -316,6 +320,7 @@ impl MemberOptions {
             gateway: self.gateway,
             security: self.security,
             auth: self.auth,
+            external: self.external_identities,
             audit: self.audit,
             role: self.role,
             backup: self.backup,

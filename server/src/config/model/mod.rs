@@ -9,6 +9,7 @@ pub(super) mod autopilot;
 pub(super) mod backup;
 pub(super) mod bootstrap;
 pub(super) mod clients;
+pub(super) mod external;
 pub(super) mod feature_gates;
 mod features;
 pub(super) mod gateway;
@@ -47,6 +48,7 @@ pub(crate) struct MemberConfig {
     pub(crate) gateway: gateway::GatewayOptions,
     pub(crate) security: security::Security,
     pub(crate) auth: auth::AuthOptions,
+    pub(crate) external: external::ExternalIdentities,
     /// `None`: there is no audit log.
     pub(crate) audit: Option<audit::AuditOptions>,
     pub(crate) maintenance: maintenance::MaintenanceConfig,
@@ -69,6 +71,7 @@ impl Default for MemberConfig {
             gateway: Default::default(),
             security: Default::default(),
             auth: Default::default(),
+            external: Default::default(),
             audit: None,
             maintenance: Default::default(),
             resources: Default::default(),

@@ -183,7 +183,7 @@ fn allowed(settings: &Settings, flags: &PortFlags) -> Result<Allowed, SecurityEr
     }
 }
 
-fn list(settings: &Settings, flag: &str) -> Vec<String> {
+pub(super) fn list(settings: &Settings, flag: &str) -> Vec<String> {
     let names = settings.text(flag).unwrap_or_default().split(',').map(str::trim);
     names.filter(|name| !name.is_empty()).map(str::to_owned).collect()
 }

@@ -265,3 +265,26 @@ fn a_joining_member_need_not_be_listed_where_it_is_advertised() {
     let line = "--initial-cluster default=http://127.0.0.1:9 --initial-cluster-state existing";
     serve(line, &[]).check_bootstrap().unwrap();
 }
+
+#[test]
+fn external_identities_that_would_check_less_than_they_seem_to_are_refused() {
+    let jwt = "--external-jwks-file k --external-jwt-issuer i --external-jwt-audience a";
+    let peers = "--peer-trusted-ca-file ca --peer-cert-allowed-uri";
+    for (line, expected) in [
+        ("--external-jwt-issuer i".to_owned(), "need --external-jwks-file"),
+        (
+            "--external-jwks-file k --external-jwt-issuer i".to_owned(),
+            "need --external-jwt-audience",
+        ),
+        (format!("{jwt} --external-jwt-user-prefix="), "need --external-jwt-user-prefix"),
+        ("--client-cert-uri-user --trusted-ca-file ca".to_owned(), "needs --client-cert-auth"),
+        ("--client-cert-uri-user --client-cert-auth".to_owned(), "and --trusted-ca-file"),
+        ("--peer-cert-allowed-uri spiffe://a/b".to_owned(), "needs --peer-trusted-ca-file"),
+        (format!("{peers} spiffe://a/b,spiffe://a/"), "a trust domain alone"),
+        (format!("{peers} spiffe://a/b --peer-auto-tls"), "cannot be combined"),
+        (format!("{peers} spiffe://a/b --peer-cert-allowed-cn m"), "cannot be combined"),
+    ] {
+        let error = refusal(&line, &[]);
+        assert!(error.contains(expected), "{line}: {error}");
+    }
+}

@@ -30,12 +30,12 @@ use crate::member::build::{Built, build};
 use crate::member::deployment::Deployment;
 use crate::member::dirs::Dirs;
 use crate::member::error::StartError;
-use crate::member::etcd_data;
 use crate::member::open_ports::OpenPorts;
 use crate::member::pause::Pause;
 use crate::member::root_user::{PasswordFile, RootUser};
 use crate::member::spec::MemberSpec;
 use crate::member::workers::WorkerThreads;
+use crate::member::{etcd_data, jwks};
 use crate::net::certificates::MemberTls;
 use crate::net::sockets::{BoundUrls, Sockets, advertised, listen};
 use crate::tasks::corruption::ChecksDone;
@@ -56,6 +56,7 @@ impl Running {
         spec.config.check_features()?;
         spec.config.check_role()?;
         spec.config.check_backup()?;
+        spec.config.external.check(&spec.config.security)?;
         let deployment = Deployment::of(&spec)?;
         let backups = PendingBackups::of(&spec)?;
         open_witness(&mut spec)?;
@@ -107,6 +108,7 @@ impl Running {
         let mut running = starting.await?;
         deployment.apply(&running.member, &mut running.tasks);
         let started = running.serve(&components, spec.services, registry, sockets.urls);
+        running.tasks.spawn(jwks::watch(&components));
         if let Some(file) = password_file {
             let Components { config, member, authenticator, telemetry, .. } = components;
             let reset_at = config.auth.reset_root_password_at;

@@ -20,12 +20,20 @@ impl Context {
 }
 
 impl Requester {
-    /// Checks one request of the call.
+    /// Checks one request of the call, and logs the reason if its external identity is refused.
     pub(crate) async fn check(
         &self,
         context: &Context,
         request: &Bytes,
     ) -> Result<Permit, CallError> {
+        let checked = self.decide(context, request).await;
+        if let Err(CallError::Unidentified(refusal)) = &checked {
+            context.authenticator.log_refusal(self.address(), refusal);
+        }
+        checked
+    }
+
+    async fn decide(&self, context: &Context, request: &Bytes) -> Result<Permit, CallError> {
         if context.phase().is_replaying
             && let Some(permit) = Box::pin(context.vouch(self, request)).await?
         {

@@ -12,7 +12,7 @@ use kvorum_proto::errors::EtcdError;
 
 use super::needs::Access;
 use crate::api::audit::{AuditLog, Audited};
-use crate::api::auth::{Authenticator, Credentials, Identity, InvalidToken, Name, Password};
+use crate::api::auth::{Authenticator, Credentials, Identity, Name, Password};
 use crate::api::errors::CallError;
 use crate::net::caller::Caller;
 
@@ -85,6 +85,10 @@ impl Requester {
         self.access
     }
 
+    pub(super) fn address(&self) -> Option<IpAddr> {
+        self.address
+    }
+
     /// Begins the line in the audit log for one request of a stream. Other calls get theirs from the service.
     pub(crate) fn audit(
         &self,
@@ -120,10 +124,7 @@ impl Checker<'_> {
         let user = match requester.access {
             // etcd does not even look at the token.
             Access::Open => None,
-            _ => self
-                .authenticator
-                .identify(&requester.credentials, &auth_state)
-                .map_err(|InvalidToken| EtcdError::InvalidAuthToken)?,
+            _ => self.authenticator.identify(&requester.credentials, &auth_state)?,
         };
         requester.access.check(user.as_ref(), &auth_state, request, || self.reader.leases())?;
         let requester = requester.clone();
@@ -167,7 +168,7 @@ impl Checker<'_> {
             return Ok(());
         }
         if let Some(user) = user {
-            user.check(&auth_state).map_err(|InvalidToken| EtcdError::InvalidAuthToken)?;
+            user.check(&auth_state)?;
         }
         requester.access.check(user, &auth_state, request, || self.reader.leases())
     }

@@ -120,7 +120,8 @@ impl Context {
 
     fn certified_user(&self, origin: Origin<'_>) -> Option<Identity> {
         let Origin::Client(credentials) = origin else { return None };
-        self.authenticator.certified_user(credentials)
+        // A certificate without a usable URI names nobody, so the etcd refuses the request.
+        self.authenticator.certified_user(credentials).ok().flatten()
     }
 
     /// Checks a caller that is known by its certificate. A denial is confirmed with a fresh auth state.
@@ -133,6 +134,7 @@ impl Context {
     ) -> Result<(), CallError> {
         let check = |auth_state: &AuthState| match auth_state.is_enabled() {
             true => {
+                user.check(auth_state)?;
                 access.check(Some(user), auth_state, request, || self.member.0.reader().leases())
             }
             false => Ok(()),

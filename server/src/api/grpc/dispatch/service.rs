@@ -103,7 +103,9 @@ impl GrpcService {
 
     /// The service for the requests of `caller`.
     pub(crate) fn with_caller(&self, caller: Caller) -> GrpcService {
-        let caller = caller.with_client(self.context().resources.clients.named(caller.name()));
+        let context = self.context();
+        let name = caller.name(context.config.external.user_from_uri);
+        let caller = caller.with_client(context.resources.clients.named(name));
         GrpcService { shared: self.shared.clone(), caller, user: Arc::default() }
     }
 

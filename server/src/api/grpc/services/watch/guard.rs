@@ -213,6 +213,7 @@ fn range_of(request: &WatchCreateRequest) -> Bytes {
 /// The reason for the end of a watcher, as Go's gRPC library writes errors.
 fn reason(error: &CallError) -> &'static str {
     match error {
+        CallError::Unidentified(refusal) => reason(&refusal.for_client().into()),
         CallError::Etcd(EtcdError::Compacted) => EtcdError::Compacted.message(),
         CallError::Etcd(EtcdError::InvalidAuthToken) => {
             "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token"
