@@ -2,8 +2,8 @@
 
 use crate::targets::{
     backup, block, checkpoint, config, damage, entry, gateway_json, heap_profile, heap_settings,
-    http_path, http2, key_value, member_dir, membership, peer_answers, peer_call, peer_message,
-    peer_stream, request, request_body, store, text, wal,
+    http_path, http2, jwks, key_value, member_dir, membership, peer_answers, peer_call,
+    peer_message, peer_stream, request, request_body, store, text, wal,
 };
 
 /// A fuzz target.
@@ -37,7 +37,7 @@ const fn target(
 }
 
 /// Every target.
-pub const TARGETS: [Target; 23] = [
+pub const TARGETS: [Target; 24] = [
     target("wal", wal::wal, wal::seeds, 4 * MIB, 4),
     target("damage", damage::damage, damage::seeds, 8 * MIB, 4),
     target("block", block::block, block::seeds, 8 * MIB, 4),
@@ -62,6 +62,7 @@ pub const TARGETS: [Target; 23] = [
     target("http2", http2::http2, http2::seeds, 4 * MIB, 2),
     target("http_path", http_path::http_path, http_path::seeds, MIB, 1),
     target("gateway_json", gateway_json::gateway_json, gateway_json::seeds, 8 * MIB, 2),
+    target("jwks", jwks::jwks, jwks::seeds, 4 * MIB, 2),
     target("key_value", key_value::key_value, key_value::seeds, MIB, 1),
     target("config", config::config, config::seeds, MIB, 2),
     target("heap_settings", heap_settings::heap_settings, heap_settings::seeds, MIB, 1),

@@ -198,6 +198,7 @@ drive_each![
     http2,
     http_path,
     gateway_json,
+    jwks,
     key_value,
     config,
     heap_settings,

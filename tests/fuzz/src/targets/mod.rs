@@ -11,6 +11,7 @@ pub mod heap_profile;
 pub mod heap_settings;
 pub mod http2;
 pub mod http_path;
+pub mod jwks;
 pub mod key_value;
 pub mod member_dir;
 pub mod membership;

@@ -3,7 +3,9 @@
 mod audit;
 mod changes;
 mod client;
+mod external_jwt;
 mod hazards;
+mod privileges;
 mod root_password;
 mod service;
 mod tokens;

@@ -195,8 +195,9 @@ async fn a_slow_link_is_named_and_so_is_a_member_that_sends_no_report() {
 #[cfg_attr(not(target_os = "linux"), ignore = "needs a network namespace")]
 async fn open_ports_an_expiring_certificate_and_a_missing_location_are_named() {
     let files = Files::new();
-    let (pair, path) =
-        (files.valid("peer", Purpose::Both), |name| files.path(name).display().to_string());
+    // A certificate for a year, on its last day.
+    let pair = files.issue("peer", "127.0.0.1", Purpose::Both, -365 * 24, 24);
+    let path = |name| files.path(name).display().to_string();
     let socket = format!("unix://{}", path("socket"));
     let flags = [
         format!("--data-dir={}", path("data")),

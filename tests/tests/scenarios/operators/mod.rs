@@ -14,6 +14,7 @@ mod json;
 mod leases;
 mod monitoring;
 mod outages;
+mod privileges;
 mod quotas;
 mod reference;
 mod top;

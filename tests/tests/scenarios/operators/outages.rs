@@ -30,9 +30,12 @@ pub(super) async fn doctor_says(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_quorum_the_password_of_root_opens_only_the_calls_of_a_recovery() {
+async fn without_a_quorum_a_password_opens_only_the_calls_of_a_recovery() {
     let mut cluster = Cluster::of(3).as_processes().flags(["--bcrypt-cost=4"]).start().await;
-    for line in ["put key value", "user add root:secret", "user add ada:hers", "auth enable"] {
+    let users = ["user add root:secret", "user add ada:hers", "user add cron:its"];
+    let nightly =
+        ["role add nightly", "role grant-privilege nightly backup", "user grant-role cron nightly"];
+    for line in [&users[..], &nightly, &["put key value", "auth enable"]].concat() {
         assert_eq!(control(&cluster, 0, line).0, 0, "{line}");
     }
     cluster.kill(1);
@@ -52,9 +55,10 @@ async fn without_a_quorum_the_password_of_root_opens_only_the_calls_of_a_recover
         config.credentials = Some(Credentials { user: user.into(), password: password.into() });
         Client::new(config).unwrap().sending_password()
     };
-    let refusal = async |client: Client| client.status().await.unwrap_err().etcd();
+    let refusal = async |client: Client| client.diagnose().await.unwrap_err().etcd();
     assert_eq!(refusal(client("root", "wrong")).await, Some(EtcdError::AuthFailed));
     assert_eq!(refusal(client("ada", "hers")).await, Some(EtcdError::PermissionDenied));
+    client("cron", "its").snapshot().await.expect("the role has the privilege backup");
     let root = client("root", "secret").with_timeout(Duration::from_secs(1));
     root.member_list(false).await.expect_err("it needs a token");
 }

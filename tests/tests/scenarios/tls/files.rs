@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
 use kvorum_client::TlsConfig;
-use kvorum_tls::{Ca, KeyPair, Purpose, Settings, Tls};
+use kvorum_tls::{Ca, Issued, KeyPair, Purpose, Settings, Tls};
 use tempfile::TempDir;
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -48,7 +48,19 @@ impl Files {
         };
         let hosts = vec![host.to_owned()];
         let issued = self.ca.issue(name, hosts, purpose, (at(from), at(to)));
-        let issued = issued.expect("a certificate is made");
+        self.write(name, issued.expect("a certificate is made"))
+    }
+
+    /// Makes a certificate for an hour with these URIs, as SPIRE does. An existing one is replaced. Its common name is `root`, and
+    /// must count for nothing.
+    pub fn svid(&self, name: &str, uris: &[&str], hosts: &[&str]) -> KeyPair {
+        let hosts = hosts.iter().map(|host| (*host).to_owned()).collect();
+        let validity = (SystemTime::now() - Duration::from_secs(10), SystemTime::now() + HOUR);
+        let issued = self.ca.issue_with_uris("root", hosts, uris, Purpose::Both, validity);
+        self.write(name, issued.expect("a certificate is made"))
+    }
+
+    fn write(&self, name: &str, issued: Issued) -> KeyPair {
         let pair =
             KeyPair::new(self.path(&format!("{name}.pem")), self.path(&format!("{name}.key")));
         fs::write(&pair.certificate, issued.certificate).expect("the file is written");

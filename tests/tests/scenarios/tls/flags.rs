@@ -25,7 +25,8 @@ async fn the_flags_of_kubeadm_start_a_member() {
     let files = Files::new();
     let (place, metrics) = (Place::new("node"), Port::reserve());
     for name in ["server", "peer"] {
-        files.valid(name, Purpose::Both);
+        // kubeadm's certificates are valid for a year. These are on their last day.
+        files.issue(name, "127.0.0.1", Purpose::Both, -365 * 24, 24);
     }
     let (client_url, peer_url) = (place.client_url("https"), place.peer_url("https"));
     let line = format!(

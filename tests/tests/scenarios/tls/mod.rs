@@ -7,4 +7,5 @@ mod handshakes;
 mod load;
 pub(crate) mod member;
 mod refusals;
+mod spiffe;
 mod switch;
