@@ -7,6 +7,7 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -18,8 +19,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
 )
 
 // The compaction of the mix can stall an etcd on two cores for over a minute.
@@ -27,7 +30,7 @@ const requestTimeout = 10 * time.Minute
 
 var (
 	endpoints   = flag.String("endpoints", "", "client endpoints, separated by commas")
-	operation   = flag.String("operation", "put", "put, get, list, or fill to put each key once; mix or fill-mix for Kubernetes; see also pods.go")
+	operation   = flag.String("operation", "put", "put, get, list, or fill to put each key once; mix or fill-mix for Kubernetes; see also pods.go and logins.go")
 	clients     = flag.Int("clients", 100, "requests in flight")
 	connections = flag.Int("conns", 12, "connections")
 	keyCount    = flag.Int("keys", 100_000, "number of keys")
@@ -36,6 +39,7 @@ var (
 	total       = flag.Int("total", 0, "number of operations, in place of a duration")
 	rate        = flag.Int("rate", 0, "operations a second; 0 for as many as are answered")
 	isUntilEOF  = flag.Bool("until-eof", false, "run until standard input is closed, in place of a duration")
+	user        = flag.String("user", "", "NAME:PASSWORD with which each connection logs in")
 )
 
 // inputClosedAt is the time at which standard input was closed; nil before.
@@ -52,6 +56,7 @@ type load struct {
 var loads = map[string]func(connected []*clientv3.Client) load{
 	"put": puts, "get": gets, "list": lists, "fill": fill, "mix": mix, "fill-mix": fillMix,
 	"fill-pods": fillPods, "put-pods": putPods, "page-pods": pagePods, "list-pods": listPods, "watch-pods": watchPods,
+	"add-users": addUsers, "first-login": firstLogins, "repeated-login": repeatedLogins, "get-put": getsAndPuts,
 }
 
 func must(err error) {
@@ -83,6 +88,12 @@ func work(operate func(context.Context, int) error, number int, began time.Time)
 
 func connect() (connected []*clientv3.Client) {
 	var config clientv3.Config
+	config.Username, config.Password, _ = strings.Cut(*user, ":")
+	// The loads of logins connect without a user, so the first request is refused. The client would log each refusal.
+	isRefusalExpected := strings.HasSuffix(*operation, "-login")
+	if isRefusalExpected {
+		config.Logger = zap.NewNop()
+	}
 	if ca := os.Getenv("ETCDCTL_CACERT"); ca != "" {
 		files := transport.TLSInfo{TrustedCAFile: ca, CertFile: os.Getenv("ETCDCTL_CERT"), KeyFile: os.Getenv("ETCDCTL_KEY")}
 		secure, err := files.ClientConfig()
@@ -98,7 +109,9 @@ func connect() (connected []*clientv3.Client) {
 		ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 		_, err = client.Get(ctx, "ready")
 		cancel()
-		must(err)
+		if !isRefusalExpected || !errors.Is(err, rpctypes.ErrUserEmpty) {
+			must(err)
+		}
 		connected = append(connected, client)
 	}
 	return connected
