@@ -114,6 +114,7 @@ kubernetes: ## Runs the API server's storage tests on kvorum, and moves a real c
 	tests/kubernetes/quota
 	tests/kubernetes/recovery
 	tests/kubernetes/witness
+	tests/kubernetes/service-accounts
 
 helm: helm-lint ## Puts the Helm chart through its life on real kubelets, as root.
 	$(TEST_PROGRAMS)
@@ -140,7 +141,7 @@ clean-peers: ## Removes the programs that tests and benchmarks have fetched.
 
 ##@ What operators do
 
-.PHONY: operations upgrade console s3 stores witness
+.PHONY: operations upgrade console s3 stores witness spire
 
 operations: ## Types the commands of docs/operate/operations.md, without and with users and TLS, with a real etcd for the migrations.
 	$(TEST_PROGRAMS)
@@ -166,6 +167,10 @@ witness: ## Kills, cuts and wipes members with a witness in SeaweedFS N times, u
 		for left in $$(seq $(N) -100 1); do \
 			PATH="$$PATH:$$weed:$$azurite" $(ISOLATE) tests/witness/run --rounds $$((left < 100 ? left : 100)) || exit; \
 		done
+
+spire: ## Runs members and clients on SPIRE's certificates and JWTs, through renewals and a new CA (needs spire-server and spire-agent).
+	$(TEST_PROGRAMS)
+	etcd=$$(tests/compat/fetch-etcd) && ETCD_DIR="$$etcd" $(ISOLATE) tests/identities/spire
 
 upgrade: ## Replaces the members of a cluster of each released version one by one by today's, and back, under load.
 	tests/upgrade/run

@@ -29,7 +29,7 @@ def make_certificates(store_addresses: Sequence[str]) -> None:
         "kubernetesVersion": output("kubeadm", "version", "-o", "short").strip(),
         "certificatesDir": str(Path("pki").resolve()),
         "encryptionAlgorithm": "ECDSA-P256",
-        "apiServer": {"certSANs": ADDRESSES},
+        "apiServer": {"certSANs": [*ADDRESSES, "127.0.0.1"]},
         "etcd": {"local": {"serverCertSANs": store_addresses, "peerCertSANs": store_addresses}},
     }
     Path("kubeadm.yaml").write_text(f"{json.dumps(node)}\n---\n{json.dumps(cluster)}\n")
