@@ -7,7 +7,7 @@ use crate::platform::Thread;
 /// Linux reports CPU times in hundredths of a second.
 const TICKS_PER_SECOND: f64 = 100.0;
 
-/// The niceness of background work. Against one busy thread it still gets a tenth of a core, so it is never starved.
+/// The niceness of background work. It gets a tenth of the CPU time that a busy thread of normal priority gets.
 const BACKGROUND_NICENESS: i32 = 10;
 
 /// Lets other threads run before the calling one, for the rest of its life.

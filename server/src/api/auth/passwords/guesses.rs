@@ -51,8 +51,8 @@ impl Guesses {
         guessed.last.saturating_add(delay).saturating_sub(now)
     }
 
-    /// Counts a guess whose check is about to begin.
-    pub(super) fn count(&mut self, guesser: Guesser, now: Duration) {
+    /// Counts a wrong password.
+    pub(super) fn add(&mut self, guesser: Guesser, password: Digest, now: Duration) {
         if self.0.len() >= GUESSERS_MAX {
             let mut times: Vec<Duration> = self.0.values().map(|guessed| guessed.last).collect();
             let (_, &mut median, _) = times.select_nth_unstable(GUESSERS_MAX / 2);
@@ -62,27 +62,18 @@ impl Guesses {
         if now.saturating_sub(guessed.last) >= KEPT_TIME {
             guessed.count = 0;
         }
-        guessed.count = guessed.count.saturating_add(1);
-        guessed.last = now;
-    }
-
-    /// Records that the guess was wrong. The delay runs from now.
-    pub(super) fn record_wrong(&mut self, guesser: &Guesser, password: Digest, now: Duration) {
-        let Some(guessed) = self.0.get_mut(guesser) else { return };
         if guessed.wrong.len() == WRONG_MAX {
             guessed.wrong.remove(0);
         }
         guessed.wrong.push(password);
+        guessed.count = guessed.count.saturating_add(1);
         guessed.last = now;
     }
 
-    /// Ends the delay after a guess that bcrypt has found right.
+    /// Ends the delay after a first login with the correct password.
     pub(super) fn forgive(&mut self, guesser: &Guesser) {
-        match self.0.get_mut(guesser) {
-            // Logins without a mistake leave nothing, so that they do not crowd guessers out.
-            Some(guessed) if guessed.wrong.is_empty() => drop(self.0.remove(guesser)),
-            Some(guessed) => guessed.count = 0,
-            None => {}
+        if let Some(guessed) = self.0.get_mut(guesser) {
+            guessed.count = 0;
         }
     }
 }
@@ -103,7 +94,7 @@ mod tests {
         let mut guesses = Guesses::default();
         let (here, there) = (Some([10, 0, 0, 1].into()), Some([10, 0, 0, 2].into()));
         let (root, ada) = (digest(0), digest(1));
-        (0..40).for_each(|_| guesses.count((here, root), NOW));
+        (0..40).for_each(|password| guesses.add((here, root), digest(password), NOW));
         assert_eq!(guesses.delay(&(here, root), NOW), DELAY_MAX);
         assert_eq!(guesses.delay(&(there, root), NOW), Duration::ZERO);
         assert_eq!(guesses.delay(&(here, ada), NOW), Duration::ZERO);
@@ -115,9 +106,7 @@ mod tests {
     fn a_full_table_forgets_the_oldest_and_goes_on_counting() {
         let mut guesses = Guesses::default();
         for number in 0..3 * GUESSERS_MAX {
-            let now = NOW * u32::try_from(number).unwrap();
-            guesses.count((None, digest(number)), now);
-            guesses.record_wrong(&(None, digest(number)), digest(0), now);
+            guesses.add((None, digest(number)), digest(0), NOW * u32::try_from(number).unwrap());
             assert!(guesses.0.len() <= GUESSERS_MAX);
             assert!(guesses.is_repeated(&(None, digest(number)), &digest(0)));
         }

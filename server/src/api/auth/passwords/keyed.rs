@@ -33,8 +33,8 @@ impl<K: Copy + Eq + Hash> KeyedSemaphore<K> {
         let semaphore = {
             let mut table = self.table.lock();
             let new_entry = || (Arc::new(Semaphore::new(self.permits_per_key)), 0);
-            let (semaphore, user_count) = table.entry(key).or_insert_with(new_entry);
-            *user_count += 1;
+            let (semaphore, caller_count) = table.entry(key).or_insert_with(new_entry);
+            *caller_count += 1;
             semaphore.clone()
         };
         // Made before the wait, so that a caller that is cancelled leaves the table too.
@@ -48,9 +48,9 @@ impl<K: Copy + Eq + Hash> KeyedSemaphore<K> {
 impl<K: Eq + Hash> Drop for KeyedPermit<K> {
     fn drop(&mut self) {
         let mut table = self.table.lock();
-        let (_, user_count) = table.get_mut(&self.key).expect("each user is counted");
-        *user_count -= 1;
-        if *user_count == 0 {
+        let (_, caller_count) = table.get_mut(&self.key).expect("each caller is counted");
+        *caller_count -= 1;
+        if *caller_count == 0 {
             table.remove(&self.key);
         }
     }

@@ -1,7 +1,8 @@
 //! The threads that compute bcrypt hashes.
 //!
 //! One hash takes tens of milliseconds of a core, on purpose. After a restart all clients log in together, so the pool may use every
-//! core. Its threads have a low priority, so that a flood of logins does not delay other requests.
+//! core. A hash that had to wait for a thread is part of such a flood, and runs at a low priority, so that other requests are not
+//! delayed. A single login keeps the normal priority, because an operator must be able to log in to an overloaded machine.
 
 use std::net::IpAddr;
 use std::sync::{Arc, mpsc};
@@ -34,14 +35,20 @@ impl HashPool {
         from: Option<IpAddr>,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
+        let is_flood = self.threads.available_permits() == 0;
         let place = self.places.acquire(from).await;
         let thread = self.threads.clone().acquire_owned().await.ok()?;
         let (result_tx, result_rx) = oneshot::channel();
-        spawn_with_low_priority(move || {
+        let job = move || {
             let result = work();
             drop((thread, place));
             let _ = result_tx.send(result);
-        });
+        };
+        if is_flood {
+            spawn_with_low_priority(job);
+        } else {
+            drop(spawn_blocking(job));
+        }
         result_rx.await.ok()
     }
 
