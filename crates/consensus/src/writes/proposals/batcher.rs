@@ -88,7 +88,7 @@ impl Proposals {
             request.waiter.milestones = milestones;
             queue.push(request)
         };
-        self.assert_allowed(kind);
+        self.assert_allowed(kind, &request);
         self.push_and_wait(sender, kind, request, push).await
     }
 
@@ -113,12 +113,12 @@ impl Proposals {
     ) -> Answer {
         let push =
             |queue: &mut Queue, request| queue.push_leaders(LeadersRequest { term, request });
-        self.assert_allowed(kind);
+        self.assert_allowed(kind, &request);
         self.push_and_wait(Sender::Member, kind, request, push).await
     }
 
-    fn assert_allowed(&self, kind: CommandKind) {
-        let needed = cluster_version::of_command(kind);
+    fn assert_allowed(&self, kind: CommandKind, request: &Bytes) {
+        let needed = cluster_version::of_request(kind, request);
         let allowed = needed == 0 || needed <= self.version.load(Ordering::Relaxed);
         assert!(allowed, "{kind:?} needs cluster version {needed}, which is not reached");
     }
