@@ -13,8 +13,8 @@ use kvorum_consensus::{Environment, LeaseError, Member, ProposeError, ReadBarrie
 use kvorum_machine::Reply;
 use kvorum_proto::entry::auth_change::Change;
 use kvorum_proto::entry::{
-    AuthAddUser, AuthChange, AuthEnable, AuthPermission, AuthUserRole, CommandKind, Quota,
-    QuotaChange, quota_change,
+    AuthAddUser, AuthChange, AuthEnable, AuthPermission, AuthPrivilege, AuthUserRole, CommandKind,
+    Quota, QuotaChange, quota_change,
 };
 use kvorum_types::LeaseId;
 use prost::Message;
@@ -29,6 +29,11 @@ use crate::switches::Switches;
 /// The name of the clients' user, and of its role.
 const USER: &str = "app";
 const ROOT: &str = "root";
+/// The user that compacts, and its role. It has only the privilege `maintain`, so a member that has lost that refuses compactions.
+const JANITOR: &str = "janitor";
+
+/// The number of the privilege `maintain`.
+const MAINTAIN: i32 = 2;
 
 /// The number of the access that allows reading and writing.
 const READ_WRITE: i32 = 2;
@@ -66,14 +71,21 @@ pub async fn run<S: ClientWorld>(world: S, switches: Switches) {
     }
 }
 
-/// Checks that all members have the same quotas and permissions. Returns the difference.
+/// Checks that all members have the same quotas, permissions and privileges. Returns the difference.
 pub fn check(world: &impl ClientWorld) -> Option<String> {
     let connections = world.machines().into_iter().filter_map(|id| world.connection(id));
     let mut held: Vec<_> = connections
         .map(|connection| {
             let rules = connection.reader.auth().state();
             let permissions = rules.role(USER).map(<[_]>::to_vec);
-            (connection.reader.quotas(), rules.is_enabled(), rules.revision(), permissions)
+            let privileges: Vec<_> = rules.privileges(JANITOR).collect();
+            (
+                connection.reader.quotas(),
+                rules.is_enabled(),
+                rules.revision(),
+                permissions,
+                privileges,
+            )
         })
         .collect();
     held.dedup();
@@ -97,7 +109,7 @@ fn permission(key: Bytes, range_end: Bytes) -> AuthPermission {
 }
 
 /// The changes that enable authentication. The clients' user may write every key.
-fn first_rules() -> [Change; 9] {
+fn first_rules() -> [Change; 13] {
     let add_user =
         |name: &str| Change::AddUser(AuthAddUser { name: name.to_owned(), password_hash: None });
     let grant_role = |name: &str| {
@@ -105,6 +117,10 @@ fn first_rules() -> [Change; 9] {
     };
     let grant = |key, range_end| Change::GrantPermission(permission(key, range_end));
     [
+        Change::AddRole(JANITOR.to_owned()),
+        Change::GrantPrivilege(AuthPrivilege { role: JANITOR.to_owned(), privilege: MAINTAIN }),
+        add_user(JANITOR),
+        grant_role(JANITOR),
         add_user(ROOT),
         grant_role(ROOT),
         add_user(USER),
@@ -137,9 +153,11 @@ impl<E: Environment> Served for WithUsers<E> {
         kind: CommandKind,
         request: Bytes,
     ) -> BoxFuture<'_, Result<Reply, ProposeError>> {
-        let needs_root =
-            matches!(kind, CommandKind::Compaction | CommandKind::Quota | CommandKind::Auth);
-        let name = Arc::from(if needs_root { ROOT } else { USER });
+        let name = Arc::from(match kind {
+            CommandKind::Quota | CommandKind::Auth => ROOT,
+            CommandKind::Compaction => JANITOR,
+            _ => USER,
+        });
         let auth_revision = self.0.reader().auth().state().revision();
         let sender = Sender::User { name, auth_revision };
         async move {
