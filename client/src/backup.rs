@@ -12,7 +12,7 @@ use crate::error::Error;
 use crate::retry::Class;
 use crate::snapshot_base::SnapshotBase;
 
-/// The backups that a cluster uploads to its `--backup-url`. Both calls need the role `root`, and fail with
+/// The backups that a cluster uploads to its `--backup-url`. Both calls need a [`Privilege`](crate::Privilege), and fail with
 /// `FailedPrecondition` if the member has no backup location.
 ///
 /// ```no_run

@@ -18,7 +18,7 @@ use crate::retry::Class;
 /// # }
 /// ```
 impl Client {
-    /// Has the answering member examine all members. It needs the role `root`, and no leader.
+    /// Has the answering member examine all members. It needs the privilege `monitor`, and no leader.
     pub async fn diagnose(&self) -> Result<DiagnoseResponse, Error> {
         self.unary(Class::Repeatable, DoctorClient::new, DoctorClient::diagnose, DiagnoseRequest {})
             .await

@@ -25,6 +25,10 @@ const RESPONSE_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Limit of new tokens requested in a row.
 const TOKENS_MAX: u32 = 3;
+/// The pause between further attempts with a token file, and their limit: two minutes. The kubelet takes about one minute to bring
+/// a changed file to a pod, be it the client's token or a member's keys.
+const LATE_TOKEN_PAUSE: Duration = Duration::from_millis(500);
+const LATE_TOKEN_ATTEMPTS_MAX: u32 = 240;
 
 /// Opens a stream, again and again, until it is served.
 pub(crate) struct Reconnector {
@@ -79,6 +83,12 @@ impl Reconnector {
     /// Resets the count of failures: a server serves the stream.
     pub(crate) fn succeeded(&mut self) {
         self.failures.succeeded();
+        self.client.session.record_success();
+    }
+
+    /// True while a refused token is no reason to end the stream, because its renewal may only be late.
+    pub(crate) fn awaits_token(&self) -> bool {
+        self.client.session.expects_renewal() && self.failures.renewals < LATE_TOKEN_ATTEMPTS_MAX
     }
 
     /// Handles a stream that broke on this connection, and returns the next step.
@@ -89,7 +99,10 @@ impl Reconnector {
         }
         let error = Error::from(status);
         let refuses_token = error.etcd().is_some_and(asks_for_new_token);
-        if refuses_token && self.client.session.can_renew_token() && self.failures.token_refused() {
+        if refuses_token
+            && self.client.session.can_renew_token()
+            && (self.failures.token_refused() || self.awaits_token())
+        {
             StreamError::NewToken
         } else {
             StreamError::Failed(error)
@@ -97,10 +110,15 @@ impl Reconnector {
     }
 
     /// Replaces the token that a server refused.
-    pub(crate) fn renew_token(&self) -> impl Future<Output = Result<(), Error>> + 'static {
+    pub(crate) fn renew_token(&mut self) -> impl Future<Output = Result<(), Error>> + 'static {
         let client = self.client.clone();
         let limit = self.response_timeout;
+        self.failures.renewals = self.failures.renewals.saturating_add(1);
+        let is_late = self.failures.renewals > TOKENS_MAX && self.awaits_token();
         async move {
+            if is_late {
+                tokio::time::sleep(LATE_TOKEN_PAUSE).await;
+            }
             let deadline = Instant::now() + limit;
             let refused = client.session.token();
             let renewed = timeout(limit, client.session.replace(&client, refused, deadline));
@@ -119,6 +137,8 @@ impl Reconnector {
 struct Failures {
     failed: u32,
     tokens_refused: u32,
+    /// New tokens that were requested or read.
+    renewals: u32,
 }
 
 impl Failures {

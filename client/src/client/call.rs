@@ -77,7 +77,10 @@ impl Client {
             let token = self.session.token();
             let request = self.request(message.clone(), token.clone(), deadline);
             let status = match send(connection.channel.clone(), request).await {
-                Ok(response) => return Ok(response.into_inner()),
+                Ok(response) => {
+                    self.session.record_success();
+                    return Ok(response.into_inner());
+                }
                 Err(status) => status,
             };
             match attempts.get_or_insert_with(begin).decide(&status, rand::random()) {

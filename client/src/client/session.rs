@@ -36,7 +36,7 @@ pub(crate) struct Session {
     /// The other source of tokens. A session has at most one of the two.
     token_file: Option<TokenFile>,
     token: std::sync::Mutex<Option<Token>>,
-    /// Locked while a token is requested, so that calls that fail together request only one.
+    /// Locked while a token is requested or read, so that calls that fail together request only one.
     signing_in: Mutex<()>,
     /// True while there is nothing to do before a call: the latest sign-in has succeeded.
     is_signed_in: AtomicBool,
@@ -64,6 +64,18 @@ impl Session {
     /// True if there may be another token after a server has refused one.
     pub(crate) fn can_renew_token(&self) -> bool {
         self.credentials.is_some() || self.token_file.is_some()
+    }
+
+    /// True if a refused token may only be late: another program renews it, and a server has accepted one of its tokens before.
+    pub(crate) fn expects_renewal(&self) -> bool {
+        self.token_file.as_ref().is_some_and(TokenFile::was_accepted)
+    }
+
+    /// Records that a server has served a request of this session.
+    pub(crate) fn record_success(&self) {
+        if let Some(file) = &self.token_file {
+            file.record_accepted();
+        }
     }
 
     pub(crate) fn token(&self) -> Option<Token> {
@@ -192,7 +204,8 @@ impl Client {
     /// Returns a client that sends the token in this file, such as a projected service account token of Kubernetes.
     ///
     /// The client reads the file again before a call if the last read is a second old, and whenever a server refuses the token.
-    /// So calls, watches and keep-alives continue when another program renews the token. If the file is missing or empty at
+    /// So calls, watches and keep-alives continue when another program renews the token. Once a token has worked, watches and
+    /// keep-alives wait up to two minutes for a renewal that is late. Other calls fail meanwhile. If the file is missing or empty at
     /// such a read, the last token stays. The first read is made now: it blocks, and fails with [`Error::InvalidSetting`].
     ///
     /// As with [`Client::with_token`], the new client shares connections and settings with this one.

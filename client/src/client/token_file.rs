@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -24,6 +25,8 @@ pub(super) type Token = MetadataValue<Ascii>;
 pub(super) struct TokenFile {
     path: PathBuf,
     read_at: Mutex<Instant>,
+    /// True once a server has served a request with a token from this file.
+    was_accepted: AtomicBool,
 }
 
 impl TokenFile {
@@ -33,7 +36,16 @@ impl TokenFile {
             setting: "token file",
             reason: format!("{}: {error}", path.display()),
         })?;
-        Ok((TokenFile { path, read_at: Mutex::new(Instant::now()) }, token))
+        let read_at = Mutex::new(Instant::now());
+        Ok((TokenFile { path, read_at, was_accepted: AtomicBool::new(false) }, token))
+    }
+
+    pub(super) fn was_accepted(&self) -> bool {
+        self.was_accepted.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn record_accepted(&self) {
+        self.was_accepted.store(true, Ordering::Relaxed);
     }
 
     /// True for one caller in each [`REREAD_INTERVAL`], which should then read the file.

@@ -213,7 +213,8 @@ impl Task {
     }
 
     async fn renew_token(&mut self) {
-        match self.unless_idle(self.reconnector.renew_token(), false).await {
+        let renewing = self.reconnector.renew_token();
+        match self.unless_idle(renewing, false).await {
             None | Some(Ok(())) => {}
             Some(Err(error)) if is_permanent(&error) => self.schedule.end_all(&error),
             Some(Err(_)) => self.back_off().await,

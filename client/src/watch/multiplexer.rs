@@ -121,6 +121,11 @@ impl Multiplexer {
         !self.outgoing.is_empty()
     }
 
+    /// Gives every watch its full number of attempts with new tokens again.
+    pub(crate) fn forget_refused_tokens(&mut self) {
+        self.watches.values_mut().for_each(|entry| entry.tokens_refused = 0);
+    }
+
     /// Adds a watch, and requests it if the stream is open.
     pub(crate) fn add(&mut self, number: WatchNumber, cursor: Cursor, queue: Arc<Queue>) {
         let entry = Entry { cursor, queue, state: State::Wanted, tokens_refused: 0 };

@@ -197,7 +197,11 @@ impl Task {
     }
 
     async fn renew_token(&mut self) {
-        match self.unless_idle(self.reconnector.renew_token()).await {
+        if self.reconnector.awaits_token() {
+            self.watches.forget_refused_tokens();
+        }
+        let renewing = self.reconnector.renew_token();
+        match self.unless_idle(renewing).await {
             None | Some(Ok(())) => {}
             Some(Err(error)) if is_permanent(&error) => self.watches.end_all(&error),
             Some(Err(_)) => self.back_off().await,

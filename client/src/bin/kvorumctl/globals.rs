@@ -341,7 +341,7 @@ impl Globals {
         self.text("auth-jwt-token").filter(|token| !token.is_empty())
     }
 
-    /// Returns the file with the token, if one was given. User and password then do not count.
+    /// Returns the file with the token, if one was given.
     pub fn token_file(&self) -> Option<&str> {
         self.text("auth-jwt-token-file")
     }

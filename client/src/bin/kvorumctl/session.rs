@@ -73,14 +73,9 @@ impl Session {
             _ => Failure::usage(error),
         })?;
         let client = match (globals.token(), globals.token_file()) {
-            (Some(token), None) => client.with_token(token)?,
+            (Some(token), _) => client.with_token(token)?,
             (None, Some(path)) => client.with_token_file(path).map_err(Failure::usage)?,
             (None, None) => client,
-            (Some(_), Some(_)) => {
-                return Err(Failure::usage(
-                    "--auth-jwt-token and --auth-jwt-token-file are mutually exclusive",
-                ));
-            }
         };
         drop(tokio::spawn(warn_if_unreachable(client.clone())));
         let endpoints = globals.endpoints();
@@ -135,8 +130,13 @@ pub fn advice(error: &str) -> &'static str {
 
 /// Returns user and password. As with etcdctl, one that is empty means that there is no user, and so does a token.
 fn credentials(globals: &Globals) -> Result<Option<Credentials>> {
-    let has_token = globals.token().is_some() || globals.token_file().is_some();
-    let Some((user, password)) = globals.user().filter(|_| !has_token) else {
+    // In a pod that sets the file by a variable, an administrator's `--user` must not be ignored silently.
+    if globals.token_file().is_some() && (globals.token().is_some() || globals.user().is_some()) {
+        return Err(Failure::usage(
+            "--auth-jwt-token-file cannot be combined with --auth-jwt-token or --user",
+        ));
+    }
+    let Some((user, password)) = globals.user().filter(|_| globals.token().is_none()) else {
         return Ok(None);
     };
     let password = match password {

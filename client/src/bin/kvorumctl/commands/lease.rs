@@ -3,6 +3,7 @@
 use std::io::Write;
 
 use clap::{ArgMatches, Command};
+use kvorum_client::EtcdError;
 
 use super::{help, output};
 use crate::failure::{Failure, Result};
@@ -99,8 +100,15 @@ async fn keep_alive(matches: &ArgMatches) -> Result {
         return session.printer.lease_keep_alive(&mut output(), &answer);
     }
     let mut kept = session.client.keep_alive(id);
-    while let Some(Ok(answer)) = kept.next().await {
-        session.printer.lease_keep_alive(&mut output(), &answer)?;
+    while let Some(renewed) = kept.next().await {
+        match renewed {
+            Ok(answer) => session.printer.lease_keep_alive(&mut output(), &answer)?,
+            // The lease may well be alive, so etcdctl's line below would be wrong.
+            Err(error) if error.etcd() == Some(EtcdError::InvalidAuthToken) => {
+                return Err(error.into());
+            }
+            Err(_) => break,
+        }
     }
     if session.printer.is_simple() {
         writeln!(output(), "lease {} expired or revoked.", lease_id(id))?;
