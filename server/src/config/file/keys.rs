@@ -177,6 +177,12 @@ fn meaning(section: Option<&str>, key: &str) -> Option<Meaning> {
         }
         (None, "config-file" | "version") => return None,
         (None, _) if SECTIONS.contains(&key) => key.to_owned(),
+        // etcd's rules for sections do not bind kvorum's own flags. An ignored `peer-cert-allowed-uri` would admit more peers.
+        (None | Some(CLIENT_SECTION | PEER_SECTION), _)
+            if section_of(key).is_some() && find(key).is_some_and(Flag::is_own) =>
+        {
+            return Some(Meaning::Flag(key.to_owned()));
+        }
         (None, _) => {
             if let Some(section) = section_of(key) {
                 return Some(Meaning::In(section));
@@ -185,9 +191,13 @@ fn meaning(section: Option<&str>, key: &str) -> Option<Meaning> {
         }
         // The addresses of clients are not compared with their certificates.
         (Some(CLIENT_SECTION), "skip-client-san-verification") => CLIENT_SECTION.to_owned(),
-        (Some(CLIENT_SECTION), "allowed-cn" | "allowed-hostname") => format!("client-cert-{key}"),
+        (Some(CLIENT_SECTION), "allowed-cn" | "allowed-hostname" | "uri-user") => {
+            format!("client-cert-{key}")
+        }
         (Some(CLIENT_SECTION), _) => key.to_owned(),
-        (Some(PEER_SECTION), "allowed-cn" | "allowed-hostname") => format!("peer-cert-{key}"),
+        (Some(PEER_SECTION), "allowed-cn" | "allowed-hostname" | "allowed-uri") => {
+            format!("peer-cert-{key}")
+        }
         (Some(PEER_SECTION), _) => format!("peer-{key}"),
         (Some("socket-options"), _) => format!("socket-{key}"),
         (Some(DISCOVERY_SECTION), _) if key.starts_with("discovery-") => key.to_owned(),
@@ -277,6 +287,22 @@ mod tests {
         for (section, key) in [(client, "name"), (peer, "name"), (None, "nam"), (Some("x"), "name")]
         {
             assert_eq!(meaning(section, key), None, "{section:?} {key}");
+        }
+    }
+
+    #[test]
+    fn the_flags_for_uris_count_wherever_an_operator_would_put_them() {
+        for (flag, section, short) in [
+            ("client-cert-uri-user", CLIENT_SECTION, "uri-user"),
+            ("peer-cert-allowed-uri", PEER_SECTION, "allowed-uri"),
+        ] {
+            for (section, key) in [(None, flag), (Some(section), flag), (Some(section), short)] {
+                assert_eq!(
+                    meaning(section, key),
+                    Some(Meaning::Flag(flag.to_owned())),
+                    "{section:?} {key}"
+                );
+            }
         }
     }
 

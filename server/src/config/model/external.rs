@@ -11,6 +11,14 @@ use crate::config::flags::settings::Settings;
 /// The claim that names the user, unless a flag chooses another one.
 const DEFAULT_CLAIM: &str = "sub";
 
+/// The flags that external JWTs need, and that have no default.
+const JWT_FLAGS: [&str; 4] = [
+    "external-jwks-file",
+    "external-jwt-issuer",
+    "external-jwt-audience",
+    "external-jwt-user-prefix",
+];
+
 /// Identities that are issued elsewhere. Such an identity is only the name of a user: permissions stay in kvorum's users and roles.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 #[non_exhaustive]
@@ -83,7 +91,8 @@ pub(crate) fn read(settings: &Settings) -> Result<ExternalIdentities, ConfigErro
         claim: settings.text("external-jwt-claim").unwrap_or(DEFAULT_CLAIM).to_owned(),
         user_prefix: text("external-jwt-user-prefix").to_owned(),
     };
-    let is_jwt_set = jwt != ExternalJwt::new("", "", "", "");
+    // One of the flags is enough, so that `check` names the missing ones.
+    let is_jwt_set = JWT_FLAGS.iter().any(|flag| settings.text(flag).is_some());
     Ok(ExternalIdentities {
         user_from_uri: settings.switch("client-cert-uri-user")?,
         peer_uris: list(settings, "peer-cert-allowed-uri"),
