@@ -33,14 +33,14 @@ pub struct Certificate {
 
 /// A certificate with the length of its validity, for which the released [`Certificate`] has no field.
 #[derive(Clone)]
-pub(crate) struct Dated {
+pub(crate) struct CertificateWithLifetime {
     pub(crate) certificate: Certificate,
     lifetime: Duration,
 }
 
-impl Dated {
+impl CertificateWithLifetime {
     /// Reads a certificate in DER. `None`: it is damaged.
-    pub(crate) fn parse(der: &[u8], file: &Path) -> Option<Dated> {
+    pub(crate) fn parse(der: &[u8], file: &Path) -> Option<CertificateWithLifetime> {
         let (_, parsed) = X509Certificate::from_der(der).ok()?;
         let common_name = parsed.subject().iter_common_name().last();
         let common_name = common_name.and_then(|name| name.as_str().ok()).map(str::to_owned);
@@ -64,7 +64,7 @@ impl Dated {
         };
         let not_before = moment(parsed.validity().not_before.timestamp());
         let lifetime = certificate.not_after.duration_since(not_before).unwrap_or_default();
-        Some(Dated { certificate, lifetime })
+        Some(CertificateWithLifetime { certificate, lifetime })
     }
 
     pub(crate) fn is_short_lived(&self) -> bool {

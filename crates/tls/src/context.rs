@@ -14,16 +14,16 @@ use rustls::{ClientConfig, HandshakeKind};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::{TlsConnector, TlsStream};
 
-use crate::certificate::{Certificate, Dated, public_key};
+use crate::certificate::{Certificate, CertificateWithLifetime, public_key};
 use crate::error::TlsError;
 use crate::files::{File, Files, KeyPairFiles};
 use crate::refusal::of_server;
 use crate::revocation::Revoked;
 use crate::server::Server;
 use crate::settings::Settings;
-use crate::uri::AllowedUris;
+use crate::uri::{AllowedUris, UriError};
 use crate::verifier::Verifier;
-use crate::x509::PublicKey;
+use crate::x509::{PublicKey, X509};
 
 /// Number of attempts to read files that do not fit together: they may have changed between two reads.
 const READS_MAX: usize = 3;
@@ -43,8 +43,9 @@ struct Loaded {
     server: Option<Server>,
     connector: TlsConnector,
     verifier: Arc<Verifier>,
-    own_certificates: Vec<Dated>,
-    ca_certificates: Vec<Dated>,
+    own_certificates: Vec<CertificateWithLifetime>,
+    ca_certificates: Vec<CertificateWithLifetime>,
+    own_uri_error: Option<UriError>,
 }
 
 /// The result of the last read. It is kept so that a broken file is reported once.
@@ -111,18 +112,23 @@ impl Tls {
         self.uris.is_some()
     }
 
+    /// The reason why another port with the same allowed URIs would refuse this one.
+    pub fn own_uri_error(&self) -> Option<UriError> {
+        self.loaded.load().own_uri_error.clone()
+    }
+
     /// The loaded certificates: the own ones, and those of the trusted CAs if a file names them.
     pub fn certificates(&self) -> Vec<Certificate> {
         let loaded = self.loaded.load();
         let all = loaded.own_certificates.iter().chain(&loaded.ca_certificates);
-        all.map(|dated| dated.certificate.clone()).collect()
+        all.map(|it| it.certificate.clone()).collect()
     }
 
     /// Like [`Tls::certificates`], without the CAs that neither an own chain nor a handshake has needed. The CA that
     /// expires last always counts.
     pub fn certificates_in_use(&self) -> Vec<Certificate> {
         let own = self.loaded.load().own_certificates.clone();
-        own.into_iter().chain(self.cas_in_use()).map(|dated| dated.certificate).collect()
+        own.into_iter().chain(self.cas_in_use()).map(|it| it.certificate).collect()
     }
 
     /// Like [`Tls::certificates_in_use`], without the short-lived certificates whose automatic renewal is not overdue. The
@@ -134,15 +140,16 @@ impl Tls {
         cas.retain(|ca| !ca.is_short_lived() || Some(ca.certificate.not_after) == last_end);
 
         let own = self.loaded.load().own_certificates.clone();
-        let needs_operator = |dated: &Dated| !dated.is_short_lived() || dated.is_overdue(now);
-        own.into_iter().chain(cas).filter(needs_operator).map(|dated| dated.certificate).collect()
+        let needs_operator =
+            |it: &CertificateWithLifetime| !it.is_short_lived() || it.is_overdue(now);
+        own.into_iter().chain(cas).filter(needs_operator).map(|it| it.certificate).collect()
     }
 
-    fn cas_in_use(&self) -> Vec<Dated> {
+    fn cas_in_use(&self) -> Vec<CertificateWithLifetime> {
         let Some(file) = &self.settings.trusted_ca else { return Vec::new() };
         let loaded = self.loaded.load();
         let used = loaded.verifier.trusted.in_use();
-        used.iter().filter_map(|ca| Dated::parse(&ca.der, file)).collect()
+        used.iter().filter_map(|ca| CertificateWithLifetime::parse(&ca.der, file)).collect()
     }
 
     /// Performs the handshake of a server. The caller limits the time.
@@ -252,10 +259,13 @@ impl Loaded {
             &provider,
         ));
         own.iter().chain(&client).for_each(|key| verifier.record_own_chain(&key.cert));
+        let mut leaves =
+            own.iter().chain(&client).filter_map(|key| X509::parse(key.cert.first()?).ok());
+        let own_uri_error = leaves.find_map(|leaf| uris?.check(&leaf).err());
         let server = own.map(|own| Server::new(settings, own, &verifier)).transpose()?;
         let connector = client_config(settings, &provider, client, verifier.clone())?;
         let connector = TlsConnector::from(Arc::new(connector));
-        Ok(Loaded { server, connector, verifier, own_certificates, ca_certificates })
+        Ok(Loaded { server, connector, verifier, own_certificates, ca_certificates, own_uri_error })
     }
 }
 
@@ -313,10 +323,10 @@ fn certified_key(
 }
 
 /// The fields of the certificates in a file.
-fn facts(file: &File) -> Result<Vec<Dated>, TlsError> {
+fn facts(file: &File) -> Result<Vec<CertificateWithLifetime>, TlsError> {
     let certificates = file.certificates()?;
     let parsed = certificates.iter().zip(1..).map(|(certificate, number)| {
-        Dated::parse(certificate, &file.path)
+        CertificateWithLifetime::parse(certificate, &file.path)
             .ok_or_else(|| TlsError::BadCertificate { path: file.path.clone(), number })
     });
     parsed.collect()

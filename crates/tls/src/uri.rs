@@ -8,6 +8,8 @@ use std::sync::Arc;
 
 use crate::x509::X509;
 
+const EXCERPT_CHARS_MAX: usize = 256;
+
 /// The reason why a certificate identifies no workload, or not an allowed one.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 #[non_exhaustive]
@@ -62,7 +64,7 @@ impl AllowedUris {
         let uri = only_uri(certificate)?;
         let admits =
             |entry: &String| entry == uri || (entry.ends_with('/') && uri.starts_with(entry));
-        if self.0.iter().any(admits) { Ok(()) } else { Err(UriError::NotAllowed(uri.to_owned())) }
+        if self.0.iter().any(admits) { Ok(()) } else { Err(UriError::NotAllowed(excerpt(uri))) }
     }
 }
 
@@ -70,9 +72,14 @@ fn only_uri(certificate: &X509) -> Result<&str, UriError> {
     match certificate.extensions.alt_names.uris.as_slice() {
         [] => Err(UriError::Missing),
         [uri] if is_normal(uri) => Ok(uri),
-        [uri] => Err(UriError::Malformed(uri.clone())),
+        [uri] => Err(UriError::Malformed(excerpt(uri))),
         several => Err(UriError::Several(several.len())),
     }
+}
+
+/// The beginning of a URI, for a log.
+fn excerpt(uri: &str) -> String {
+    uri.chars().take(EXCERPT_CHARS_MAX).collect()
 }
 
 /// True for `scheme://domain/path` without user information, query, fragment, escapes, and empty or relative segments.

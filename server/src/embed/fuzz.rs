@@ -69,7 +69,7 @@ pub fn transaction(json: &[u8]) -> Option<(Bytes, Bytes)> {
     crate::api::http::fuzz::round_trip(json)
 }
 
-/// The `kid` of each usable key in a JWKS file, and the user of `token` under these keys. `None` if the file is refused.
+/// The name of each usable key in a JWKS file, and the user of `token` under these keys. `None` if the file is refused.
 pub fn external_jwt(
     jwks: &[u8],
     token: &[u8],

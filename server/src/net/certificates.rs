@@ -70,7 +70,14 @@ impl MemberTls {
             loaded => loaded?,
         };
         let uris = config.external.allowed_peer_uris().expect("the settings were checked");
-        Ok(MemberTls { clients, peers: load(&security.peers, "peer", peer_urls, &[], uris)? })
+        let peers = load(&security.peers, "peer", peer_urls, &[], uris)?;
+        if let Some(reason) = peers.as_ref().and_then(|tls| tls.own_uri_error()) {
+            warn!(
+                %reason,
+                "peers with the same --peer-cert-allowed-uri will refuse this member; correct its certificate, or end a prefix with a slash"
+            );
+        }
+        Ok(MemberTls { clients, peers })
     }
 
     /// Each file, with the days until its first certificate expires that the operator has to renew.

@@ -135,9 +135,12 @@ pub struct JwksState {
     /// The reason why the last read of the file was not used. The member then keeps the keys of an earlier read.
     #[prost(string, optional, tag = "2")]
     pub error: ::core::option::Option<::prost::alloc::string::String>,
-    /// The `kid` of each key in use.
+    /// Each key in use: its `kid`, `#`, and a fingerprint.
     #[prost(string, repeated, tag = "3")]
-    pub key_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    pub keys: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The first key that is meant for tokens and is skipped, with the reason.
+    #[prost(string, optional, tag = "4")]
+    pub damaged_key: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// The result of a member's last inspection of its data directory and the directory of its log.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -43,7 +43,10 @@ impl Credentials {
     /// The token, without a prefix.
     pub(crate) fn token(&self) -> Option<&[u8]> {
         let token = self.token.as_ref()?.as_bytes();
-        Some(token.strip_prefix(BEARER).unwrap_or(token))
+        match token.split_at_checked(BEARER.len()) {
+            Some((scheme, rest)) if scheme.eq_ignore_ascii_case(BEARER) => Some(rest),
+            _ => Some(token),
+        }
     }
 
     pub(super) fn certificate(&self) -> Option<&SubjectNames> {
@@ -161,6 +164,7 @@ mod tests {
         assert_eq!(shown(&[("token", "a.1")]).0, token("a.1"));
         assert_eq!(shown(&[("authorization", "a.1")]).0, token("a.1"));
         assert_eq!(shown(&[("authorization", "Bearer a.1")]).0, token("a.1"));
+        assert_eq!(shown(&[("authorization", "bearer a.1")]).0, token("a.1"));
         assert_eq!(shown(&[("authorization", "b"), ("token", "a")]).0, token("a"));
     }
 

@@ -149,10 +149,9 @@ impl Authenticator {
 
     /// Logs why a request from this address was refused. The client is not told.
     pub(crate) fn log_refusal(&self, from: Option<IpAddr>, refusal: &Refusal) {
-        let reason = refusal.to_string();
-        if let Some(suppressed) = self.refusal_lines.pass(&reason) {
+        if let Some(suppressed) = self.refusal_lines.pass(&refusal.log_cause()) {
             let from = from.map_or("unix".to_owned(), |from| from.to_string());
-            info!(from, reason, suppressed, "refused an external identity");
+            info!(from, reason = %refusal, suppressed, "refused an external identity");
         }
     }
 

@@ -1,5 +1,7 @@
 //! The reasons why the credentials of a request name no user.
 
+use std::mem::discriminant;
+
 use kvorum_proto::errors::EtcdError;
 use kvorum_tls::UriError;
 
@@ -26,6 +28,18 @@ pub(crate) enum Refusal {
 }
 
 impl Refusal {
+    /// The refusals that share one line of the log in a minute. Text from a token counts only if it is a user that the issuer has
+    /// signed for. Otherwise one client could use up the lines with invented issuers, and hide all other refusals.
+    pub(super) fn log_cause(&self) -> String {
+        match self {
+            Refusal::ExternalToken(fault) => format!("token {:?}", discriminant(fault)),
+            Refusal::Uri(error) => format!("certificate {:?}", discriminant(error)),
+            Refusal::OwnToken | Refusal::UnknownTokenUser(_) | Refusal::UnknownUriUser(_) => {
+                self.to_string()
+            }
+        }
+    }
+
     /// The error that the client gets.
     pub(crate) fn for_client(&self) -> EtcdError {
         match self {

@@ -37,9 +37,9 @@ pub fn jwks(bytes: &[u8]) {
         }
     }
 
-    let (key_ids, user) =
+    let (keys, user) =
         external_jwt(KEYS.as_bytes(), bytes, &options, NOW).expect("the keys are valid");
-    assert_eq!(key_ids, ["a", "b", "c"]);
+    assert_eq!(keys.len(), 3);
     assert_eq!(user.as_deref(), (bytes == TOKEN.as_bytes()).then_some("k8s-cart"));
 }
 

@@ -208,3 +208,57 @@ async fn a_client_reads_its_token_file_again_for_calls_watches_and_keep_alives()
     let (code, _, error) = control(&rig.cluster, 0, &line);
     assert!(code != 0 && error.contains("it must hold one token"), "{error}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn watches_and_keep_alives_wait_for_a_token_that_is_renewed_late() {
+    let rig = Rig::start().await;
+    let (old, new) = (Key::new("old"), Key::new("new"));
+    rig.publish(&[&old]).await;
+    let file = rig.path("token");
+    fs::write(&file, old.token()).unwrap();
+    let client = rig.cluster.client().with_token_file(&file).unwrap();
+    client.put("app/a", "1").await.unwrap();
+    let lease = client.lease_grant(3600, 0).await.unwrap().id;
+
+    rig.publish(&[&new]).await;
+    let mut watch = client.watch("app/a", WatchOptions::new().start_revision(1));
+    let mut keep_alive = client.keep_alive(lease);
+    // With a password, a stream ends at its fourth refusal.
+    for kind in ["watch", "keep-alive"] {
+        eventually("more than four refusals", async || {
+            let audit = fs::read_to_string(rig.path("audit")).unwrap();
+            let is_refusal = |line: &&str| {
+                line.contains(&format!(r#""kind":"{kind}""#)) && line.contains("denied")
+            };
+            let count = audit.lines().filter(is_refusal).count();
+            if count > 4 { Ok(()) } else { Err(count) }
+        })
+        .await;
+    }
+    fs::write(&file, new.token()).unwrap();
+    watch.next().await.unwrap().unwrap();
+    keep_alive.next().await.unwrap().unwrap();
+
+    // A token that has never worked is a mistake, and no reason to wait.
+    fs::write(&file, old.token()).unwrap();
+    let line = format!("--auth-jwt-token-file {} lease keep-alive {lease:x}", file.display());
+    let (code, output, error) = control(&rig.cluster, 0, &line);
+    assert!(code != 0 && error.contains(INVALID), "{output} {error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn invented_issuers_do_not_hide_other_refusals_from_the_log() {
+    let mut rig = Rig::start().await;
+    let key = Key::new("first");
+    rig.publish(&[&key]).await;
+    for number in 0..100 {
+        let claims = BASE64.encode(json!({ "iss": number.to_string() }).to_string());
+        refused(
+            rig.bearer(format!("e30.{claims}.")).get("app/a").await,
+            Code::Unauthenticated,
+            INVALID,
+        );
+    }
+    rig.bearer(key.token_for("web", "kvorum", 3600)).get("app/a").await.unwrap_err();
+    logged(rig.cluster.process(0), &["k8s-web", "who does not exist"]).await;
+}

@@ -116,5 +116,6 @@ async fn peers_are_admitted_by_uri_and_renewals_fail_no_request() {
     // With a prefix of other workloads, it refuses its peers.
     members[2].terminate();
     members[2] = start(2, "spiffe://example.org/shop/");
-    logged(&members[2], &["is not in --peer-cert-allowed-uri"]).await;
+    logged(&members[2], &["will refuse this member"]).await;
+    logged(&members[2], &["peer connection refused", "is not in --peer-cert-allowed-uri"]).await;
 }

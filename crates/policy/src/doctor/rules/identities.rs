@@ -15,6 +15,19 @@ pub(crate) fn check(facts: &Facts, findings: &mut Findings) {
     check_flags(facts, findings);
     check_files(facts, findings);
     check_keys(facts, findings);
+    check_users(facts, findings);
+}
+
+/// A required certificate protects nothing if every workload has one, and a token is not even looked at.
+fn check_users(facts: &Facts, findings: &mut Findings) {
+    let names_users = |flag: &FlagValue| flag.name != "peer-cert-allowed-uri";
+    if !facts.view.has_users
+        && facts.reports().any(|(_, report)| flags(report).iter().any(names_users))
+    {
+        let evidence = "external identities are set up, but authentication is off: every client that can connect may read and write";
+        let remedy = "add the users and root, then kvorumctl auth enable";
+        findings.add(Warning, "no-users", None, evidence, remedy);
+    }
 }
 
 /// A member before version 0.5.0 reports no flags, and indeed accepts no external identity.
@@ -47,15 +60,24 @@ fn check_flags(facts: &Facts, findings: &mut Findings) {
         }
     }
     if !differences.is_empty() {
-        let remedy = "restart the members one at a time with the same flags; until then, one member refuses an identity that another accepts";
+        let remedy = "give all members the same flags. If a member is cut off, first restart that one with the flags and the certificate \
+                      that it had before: see docs/operate/identities.md";
         findings.add(Warning, "identity-flags-differ", None, differences.join("; "), remedy);
     }
 }
 
 fn check_files(facts: &Facts, findings: &mut Findings) {
-    for (member, JwksState { file, error, key_ids }) in key_files(facts) {
-        let Some(error) = error else { continue };
-        let consequence = match key_ids.len() as u64 {
+    for (member, JwksState { file, error, keys, damaged_key }) in key_files(facts) {
+        let remedy = "write the issuer's JSON web key set into the file: the member reads it without a restart";
+        let Some(error) = error else {
+            if let Some(key) = damaged_key {
+                let evidence =
+                    format!("in {file}, {key}. The member refuses the tokens of that key");
+                findings.add(Warning, "jwks-unusable", Some(member), evidence, remedy);
+            }
+            continue;
+        };
+        let consequence = match keys.len() as u64 {
             0 => "The member has no keys, and refuses every external JWT".to_owned(),
             count => format!(
                 "The member keeps {} from an earlier read, until it restarts",
@@ -63,14 +85,7 @@ fn check_files(facts: &Facts, findings: &mut Findings) {
             ),
         };
         let evidence = format!("{file} cannot be used: {error}. {consequence}");
-        let remedy = "write the issuer's JSON web key set into the file: the member reads it without a restart";
-        findings.add(
-            critical_if(key_ids.is_empty()),
-            "jwks-unusable",
-            Some(member),
-            evidence,
-            remedy,
-        );
+        findings.add(critical_if(keys.is_empty()), "jwks-unusable", Some(member), evidence, remedy);
     }
 }
 
@@ -78,8 +93,8 @@ fn check_files(facts: &Facts, findings: &mut Findings) {
 fn check_keys(facts: &Facts, findings: &mut Findings) {
     let mut members_by_keys: BTreeMap<String, Vec<&Member>> = BTreeMap::new();
     for (member, jwks) in key_files(facts).filter(|(_, jwks)| jwks.error.is_none()) {
-        let key_ids: BTreeSet<&String> = jwks.key_ids.iter().collect();
-        members_by_keys.entry(format!("{key_ids:?}")).or_default().push(member);
+        let keys: BTreeSet<&String> = jwks.keys.iter().collect();
+        members_by_keys.entry(format!("{keys:?}")).or_default().push(member);
     }
     if members_by_keys.len() > 1 {
         let evidence =

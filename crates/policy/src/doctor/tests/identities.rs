@@ -10,7 +10,8 @@ fn settings(audience: &str, key_ids: &[&str], error: Option<&str>) -> Option<Ext
     let jwks = JwksState {
         file: "/jwks.json".to_owned(),
         error: error.map(str::to_owned),
-        key_ids: key_ids.iter().map(|id| (*id).to_owned()).collect(),
+        damaged_key: None,
+        keys: key_ids.iter().map(|id| (*id).to_owned()).collect(),
     };
     Some(ExternalIdentities { flags: vec![flag], jwks: Some(jwks) })
 }
@@ -18,6 +19,7 @@ fn settings(audience: &str, key_ids: &[&str], error: Option<&str>) -> Option<Ext
 /// The findings about three members, of which the last one has these settings.
 fn findings(last: Option<ExternalIdentities>) -> Vec<(&'static str, Severity)> {
     let mut view = healthy(3);
+    view.has_users = true;
     report(&mut view, 0).external_identities = settings("kvorum", &["a", "b"], None);
     report(&mut view, 1).external_identities = settings("kvorum", &["a", "b"], None);
     report(&mut view, 2).external_identities = last;
@@ -37,4 +39,21 @@ fn a_broken_file_is_critical_only_if_no_keys_are_left() {
     let error = Some("it is empty");
     assert_eq!(findings(settings("kvorum", &["a"], error)), [("jwks-unusable", Warning)]);
     assert_eq!(findings(settings("kvorum", &[], error)), [("jwks-unusable", Critical)]);
+}
+
+#[test]
+fn a_damaged_key_beside_good_ones_is_reported() {
+    let mut last = settings("kvorum", &["a", "b"], None).unwrap();
+    last.jwks.as_mut().unwrap().damaged_key = Some("the key is too short".to_owned());
+    assert_eq!(findings(Some(last)), [("jwks-unusable", Warning)]);
+}
+
+#[test]
+fn identities_without_authentication_are_reported() {
+    let mut view = healthy(3);
+    view.has_users = false;
+    for member in 0..3 {
+        report(&mut view, member).external_identities = settings("kvorum", &["a"], None);
+    }
+    assert_eq!(of(&view).findings.iter().map(|it| it.kind).collect::<Vec<_>>(), ["no-users"]);
 }

@@ -74,8 +74,10 @@ impl JwksFile {
         let file = self.path.display();
         match parsed {
             Ok(set) => {
-                let key_ids = set.ids().join(",");
-                info!(%file, key_ids, skipped = set.skipped.join("; "), "loaded the keys for external JWTs");
+                if let Some(reason) = set.damaged.first() {
+                    warn!(%file, reason, "a key in --external-jwks-file is unusable, so its tokens are refused; repair the file");
+                }
+                info!(%file, keys = set.names().join(","), skipped = set.skipped.join("; "), "loaded the keys for external JWTs");
                 *self.keys.write() = Arc::new(Keys { set, verified: RwLock::default() });
             }
             Err(error) => warn!(
@@ -91,7 +93,13 @@ impl JwksFile {
     pub(crate) fn state(&self) -> JwksState {
         let last_read = self.last_read.lock();
         let file = self.path.display().to_string();
-        JwksState { file, error: last_read.error.clone(), key_ids: self.keys().set.ids() }
+        let set = &self.keys().set;
+        JwksState {
+            file,
+            error: last_read.error.clone(),
+            keys: set.names(),
+            damaged_key: set.damaged.first().cloned(),
+        }
     }
 
     pub(super) fn keys(&self) -> Arc<Keys> {

@@ -4,6 +4,7 @@
 //! certificates. As the RFC asks, a key that cannot verify tokens is skipped, and the others are used. Secret keys (`oct`) are
 //! always skipped, so no token can be verified with a symmetric algorithm.
 
+use aws_lc_rs::digest::{SHA256, digest};
 use aws_lc_rs::encoding::AsDer;
 use aws_lc_rs::signature::{ParsedPublicKey, RsaPublicKeyComponents};
 use base64::Engine;
@@ -26,14 +27,18 @@ const UNCOMPRESSED_POINT: u8 = 4;
 #[derive(Default)]
 pub(super) struct KeySet {
     pub(super) keys: Vec<Key>,
-    /// For each key that was skipped, its `kid` and the reason.
+    /// For each key that is meant for something else, its `kid` and the reason why it was skipped.
     pub(super) skipped: Vec<String>,
+    /// The same for keys that are meant for tokens and cannot be used. The operator has to know about these.
+    pub(super) damaged: Vec<String>,
 }
 
 /// A public key of the issuer.
 pub(super) struct Key {
-    /// The member `kid`; empty if the key has none.
-    pub(super) id: String,
+    /// The member `kid`.
+    pub(super) id: Option<String>,
+    /// The beginning of the key's SHA-256. Some issuers keep the `kid` when they replace a key.
+    fingerprint: u32,
     /// The key, prepared for each algorithm that it may be used with. A token cannot choose any other.
     pub(super) algorithms: Vec<(&'static str, ParsedPublicKey)>,
 }
@@ -94,46 +99,74 @@ impl KeySet {
         }
         let mut set = KeySet::default();
         for jwk in listed {
-            let id = text_of(jwk, "kid").unwrap_or_default();
-            match algorithms_of(jwk) {
-                Ok(algorithms) => set.keys.push(Key { id: id.to_owned(), algorithms }),
-                Err(fault) => set.skipped.push(format!("the key {:?} {fault}", printable::cut(id))),
+            let describe = |fault| {
+                format!(
+                    "the key {:?} {fault}",
+                    printable::cut(text_of(jwk, "kid").unwrap_or_default())
+                )
+            };
+            match Key::parse(jwk) {
+                Ok(key) => set.keys.push(key),
+                Err(fault @ (KeyFault::Purpose | KeyFault::Type | KeyFault::Algorithm)) => {
+                    set.skipped.push(describe(fault))
+                }
+                Err(fault @ (KeyFault::Parameter(_) | KeyFault::Invalid)) => {
+                    set.damaged.push(describe(fault))
+                }
             }
         }
         if !set.keys.is_empty() {
             return Ok(set);
         }
-        Err(set.skipped.into_iter().next().map_or(JwksError::NoKeys, JwksError::NoUsableKey))
+        let first_reason = set.damaged.into_iter().chain(set.skipped).next();
+        Err(first_reason.map_or(JwksError::NoKeys, JwksError::NoUsableKey))
     }
 
-    /// The `kid` of each key, cut to a length that suits a log.
-    pub(super) fn ids(&self) -> Vec<String> {
-        self.keys.iter().map(|key| printable::name(&key.id)).collect()
+    /// The `kid` and the fingerprint of each key, such as `2027-01#3fa2b1c0`.
+    pub(super) fn names(&self) -> Vec<String> {
+        let name = |key: &Key| {
+            format!(
+                "{}#{:08x}",
+                printable::name(key.id.as_deref().unwrap_or_default()),
+                key.fingerprint
+            )
+        };
+        self.keys.iter().map(name).collect()
     }
 }
 
-/// Prepares a key for each algorithm that its type and its `alg` allow.
-fn algorithms_of(jwk: &Value) -> Result<Vec<(&'static str, ParsedPublicKey)>, KeyFault> {
-    // A SPIFFE bundle says `jwt-svid` where others say `sig`.
-    let is_for_signatures = matches!(text_of(jwk, "use"), None | Some("sig" | "jwt-svid"));
-    let operations = jwk.get("key_ops").and_then(Value::as_array);
-    if !is_for_signatures || operations.is_some_and(|all| !all.iter().any(|it| it == "verify")) {
-        return Err(KeyFault::Purpose);
+impl Key {
+    /// Prepares a key for each algorithm that its type and its `alg` allow.
+    fn parse(jwk: &Value) -> Result<Key, KeyFault> {
+        // A SPIFFE bundle says `jwt-svid` where others say `sig`.
+        let is_for_signatures = matches!(text_of(jwk, "use"), None | Some("sig" | "jwt-svid"));
+        let operations = jwk.get("key_ops").and_then(Value::as_array);
+        if !is_for_signatures || operations.is_some_and(|all| !all.iter().any(|it| it == "verify"))
+        {
+            return Err(KeyFault::Purpose);
+        }
+        let (names, key): (&[&str], _) = match (text_of(jwk, "kty"), text_of(jwk, "crv")) {
+            (Some("RSA"), _) => (RSA_ALGORITHMS, rsa_key(jwk)?),
+            (Some("EC"), Some("P-256")) => (&["ES256"], curve_point(jwk, 32)?),
+            (Some("EC"), Some("P-384")) => (&["ES384"], curve_point(jwk, 48)?),
+            (Some("EC"), Some("P-521")) => (&["ES512"], curve_point(jwk, 66)?),
+            (Some("OKP"), Some("Ed25519")) => (&["EdDSA"], parameter(jwk, "x")?),
+            _ => return Err(KeyFault::Type),
+        };
+        let allowed =
+            names.iter().filter(|name| text_of(jwk, "alg").is_none_or(|alg| alg == **name));
+        let mut algorithms = Vec::new();
+        for (name, method) in allowed.filter_map(|name| method(name)) {
+            algorithms
+                .push((name, parse_public_key(&key, &method).map_err(|_| KeyFault::Invalid)?));
+        }
+        if algorithms.is_empty() {
+            return Err(KeyFault::Algorithm);
+        }
+        let fingerprint =
+            digest(&SHA256, &key).as_ref().first_chunk().copied().map_or(0, u32::from_be_bytes);
+        Ok(Key { id: text_of(jwk, "kid").map(str::to_owned), fingerprint, algorithms })
     }
-    let (names, key): (&[&str], _) = match (text_of(jwk, "kty"), text_of(jwk, "crv")) {
-        (Some("RSA"), _) => (RSA_ALGORITHMS, rsa_key(jwk)?),
-        (Some("EC"), Some("P-256")) => (&["ES256"], curve_point(jwk, 32)?),
-        (Some("EC"), Some("P-384")) => (&["ES384"], curve_point(jwk, 48)?),
-        (Some("EC"), Some("P-521")) => (&["ES512"], curve_point(jwk, 66)?),
-        (Some("OKP"), Some("Ed25519")) => (&["EdDSA"], parameter(jwk, "x")?),
-        _ => return Err(KeyFault::Type),
-    };
-    let allowed = names.iter().filter(|name| text_of(jwk, "alg").is_none_or(|alg| alg == **name));
-    let mut algorithms = Vec::new();
-    for (name, method) in allowed.filter_map(|name| method(name)) {
-        algorithms.push((name, parse_public_key(&key, &method).map_err(|_| KeyFault::Invalid)?));
-    }
-    if algorithms.is_empty() { Err(KeyFault::Algorithm) } else { Ok(algorithms) }
 }
 
 /// An RSA key in DER.

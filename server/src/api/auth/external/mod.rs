@@ -53,7 +53,7 @@ impl ExternalTokens {
     }
 }
 
-/// For the fuzz target: the `kid` of each usable key in a JWKS file, and the user of `token` under these keys.
+/// For the fuzz target: the name of each usable key in a JWKS file, and the user of `token` under these keys.
 pub(crate) fn fuzz(
     file: &[u8],
     token: &[u8],
@@ -62,7 +62,7 @@ pub(crate) fn fuzz(
 ) -> Option<(Vec<String>, Option<String>)> {
     let keys = jwks::KeySet::parse(file).ok()?;
     let verified = token::verify(token, &keys, options, now).ok();
-    Some((keys.ids(), verified.map(|verified| verified.user.to_string())))
+    Some((keys.names(), verified.map(|verified| verified.user.to_string())))
 }
 
 #[cfg(test)]

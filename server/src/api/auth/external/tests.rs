@@ -76,6 +76,7 @@ fn a_token_needs_the_issuer_the_audience_a_user_and_a_time_that_has_not_passed()
     for (changes, expected) in [
         (json!({}), Ok(cart())),
         (json!({"aud": "kvorum", "nbf": now + 60, "exp": 2e9}), Ok(cart())),
+        (json!({"nbf": -62_135_596_800_i64}), Ok(cart())),
         (json!({"iss": null}), Err(TokenFault::NoIssuer)),
         (
             json!({"iss": "https://issuer.example/"}),
@@ -124,7 +125,7 @@ fn a_token_cannot_choose_how_it_is_verified() {
         (issuer.sign(&header("ES256", "a"), &claims), TokenFault::KeyAlgorithm("ES256")),
         (issuer.sign(&header("EdDSA", "b"), &claims), TokenFault::Signature),
         (issuer.sign(&header("EdDSA", "c"), &claims), TokenFault::UnknownKey("c".into())),
-        (issuer.sign(&json!({"alg": "EdDSA"}), &claims), TokenFault::NoKeyId),
+        (stranger.sign(&json!({"alg": "EdDSA"}), &claims), TokenFault::Signature),
         (
             issuer.sign(&json!({"alg": "EdDSA", "kid": "a", "crit": ["b64"]}), &claims),
             TokenFault::CriticalHeader,
@@ -139,7 +140,10 @@ fn a_token_cannot_choose_how_it_is_verified() {
     }
     assert!(user(&second.token(&claims), &keys, &options()).is_ok());
     let without_id = issuer.sign(&json!({"alg": "EdDSA"}), &claims);
-    assert!(user(&without_id, &set(&[issuer.jwk()]).unwrap(), &options()).is_ok());
+    assert!(user(&without_id, &keys, &options()).is_ok());
+    let mut converted_from_pem = issuer.jwk();
+    converted_from_pem.as_object_mut().unwrap().remove("kid");
+    assert!(user(&issuer.token(&claims), &set(&[converted_from_pem]).unwrap(), &options()).is_ok());
 }
 
 #[test]
@@ -190,8 +194,14 @@ fn a_file_as_people_save_it_has_the_same_keys() {
     let windows = format!("\u{feff}{}", text.replace('\n', "\r\n"));
     let utf16 = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
     for saved in [text.into_bytes(), windows.into_bytes(), utf16, jwk.to_string().into_bytes()] {
-        assert_eq!(KeySet::parse(&saved).unwrap().ids(), ["a"]);
+        assert_eq!(
+            KeySet::parse(&saved).unwrap().names(),
+            set(std::slice::from_ref(&jwk)).unwrap().names()
+        );
     }
+    let with_short_key = set(&[others[0].clone(), others[3].clone(), jwk.clone()]).unwrap();
+    assert_eq!((with_short_key.skipped.len(), with_short_key.damaged.len()), (1, 1));
+    assert_ne!(with_short_key.names(), set(&[Issuer::new("a").jwk()]).unwrap().names());
     for other in others {
         assert!(matches!(set(&[other]), Err(JwksError::NoUsableKey(_))));
     }
@@ -223,7 +233,7 @@ fn a_broken_file_keeps_the_keys_and_a_removed_key_ends_its_tokens() {
         fs::write(&path, content).unwrap();
         tokens.file.reload();
         let state = tokens.file.state();
-        (state.key_ids.join(","), state.error.is_some())
+        (state.keys.concat().split_once('#').unwrap().0.to_owned(), state.error.is_some())
     };
     assert!(tokens.file.state().error.is_some(), "the file is missing");
     assert_eq!(tokens.verify(&token, NOW), Err(TokenFault::UnknownKey("old".into())));

@@ -7,7 +7,7 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
 use kvorum_auth::ROOT;
 use serde_json::Value;
 
-use super::jwks::{KeySet, text_of};
+use super::jwks::{Key, KeySet, text_of};
 use crate::api::auth::Name;
 use crate::api::auth::signing::{Method, method};
 use crate::config::ExternalJwt;
@@ -42,9 +42,7 @@ pub(crate) enum TokenFault {
     Algorithm(String),
     #[error("the token's header has critical extensions, which are not supported")]
     CriticalHeader,
-    #[error("the token has no kid, and --external-jwks-file does not have exactly one key")]
-    NoKeyId,
-    #[error("--external-jwks-file has no key with the token's kid {0:?}")]
+    #[error("--external-jwks-file has no usable key with the token's kid {0:?}")]
     UnknownKey(String),
     #[error("the token's algorithm {0} does not fit its key")]
     KeyAlgorithm(&'static str),
@@ -52,7 +50,7 @@ pub(crate) enum TokenFault {
     Signature,
     #[error("the token's audience {0} does not contain --external-jwt-audience")]
     Audience(String),
-    #[error("the token has no expiry")]
+    #[error("the token has no expiry, as a number of seconds in its claim exp")]
     NoExpiry,
     #[error("the token of {0:?} has expired")]
     Expired(String),
@@ -122,15 +120,14 @@ impl Unverified<'_> {
         if self.header.get("crit").is_some() {
             return Err(TokenFault::CriticalHeader);
         }
-        let id = match (text_of(&self.header, "kid"), set.keys.as_slice()) {
-            (Some(id), _) => id,
-            (None, [only]) => &only.id,
-            (None, _) => return Err(TokenFault::NoKeyId),
+        // `kid` is optional on both sides, and keys of different types may share one.
+        let id = text_of(&self.header, "kid");
+        let is_candidate = |key: &&Key| {
+            key.id.as_deref().zip(id).is_none_or(|(of_key, of_token)| of_key == of_token)
         };
-        // Keys of different types may share an id.
-        let mut keys = set.keys.iter().filter(|key| key.id == id).peekable();
+        let mut keys = set.keys.iter().filter(is_candidate).peekable();
         if keys.peek().is_none() {
-            return Err(TokenFault::UnknownKey(excerpt(id)));
+            return Err(TokenFault::UnknownKey(excerpt(id.unwrap_or_default())));
         }
         let mut fitting =
             keys.flat_map(|key| &key.algorithms).filter(|(name, _)| *name == algorithm).peekable();
@@ -170,7 +167,8 @@ fn check_times(claims: &Value, user: &str, now: Duration) -> Result<Duration, To
     if now >= expiry {
         return Err(TokenFault::Expired(excerpt(user)));
     }
-    let has_begun = |start: &Value| time(start).is_some_and(|start| start <= now + CLOCK_SKEW_MAX);
+    let latest_start = (now + CLOCK_SKEW_MAX).as_secs_f64();
+    let has_begun = |start: &Value| start.as_f64().is_some_and(|start| start <= latest_start);
     if !claims.get("nbf").is_none_or(has_begun) {
         return Err(TokenFault::NotYetValid(excerpt(user)));
     }
