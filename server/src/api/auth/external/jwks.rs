@@ -29,7 +29,7 @@ pub(super) struct KeySet {
     pub(super) keys: Vec<Key>,
     /// For each key that is meant for something else, its `kid` and the reason why it was skipped.
     pub(super) skipped: Vec<String>,
-    /// The same for keys that are meant for tokens and cannot be used. The operator has to know about these.
+    /// For each key that is meant for tokens and cannot be used, its `kid` and the reason. The operator has to know about these.
     pub(super) damaged: Vec<String>,
 }
 
