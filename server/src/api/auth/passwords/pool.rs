@@ -1,8 +1,9 @@
 //! The threads that compute bcrypt hashes.
 //!
 //! One hash takes tens of milliseconds of a core, on purpose. After a restart all clients log in together, so the pool may use every
-//! core. A hash that had to wait for a thread is part of such a flood, and runs at a low priority, so that other requests are not
-//! delayed. A single login keeps the normal priority, because an operator must be able to log in to an overloaded machine.
+//! core. A login that arrives while another is being checked may be part of such a flood. Its hash runs at a low priority, so that
+//! other requests are not delayed. A single login keeps the normal priority, because an operator must be able to log in to an
+//! overloaded machine.
 
 use std::net::IpAddr;
 use std::sync::{Arc, mpsc};
@@ -19,6 +20,7 @@ use crate::platform::lower_thread_priority;
 /// An address has no more places in the queue than there are threads. So an address with a thousand logins, such as a proxy,
 /// can use all threads while they are free, and delays a login from another address by the time of one hash.
 pub(super) struct HashPool {
+    thread_count: usize,
     threads: Arc<Semaphore>,
     places: KeyedSemaphore<Option<IpAddr>>,
 }
@@ -26,7 +28,7 @@ pub(super) struct HashPool {
 impl HashPool {
     pub(super) fn new(thread_count: usize) -> HashPool {
         let threads = Arc::new(Semaphore::new(thread_count));
-        HashPool { threads, places: KeyedSemaphore::new(thread_count) }
+        HashPool { thread_count, threads, places: KeyedSemaphore::new(thread_count) }
     }
 
     /// Runs `work` for a client at `from`. Work that has begun is finished even if the client goes away. `None` after a panic.
@@ -35,7 +37,7 @@ impl HashPool {
         from: Option<IpAddr>,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
-        let is_flood = self.threads.available_permits() == 0;
+        let is_flood = self.threads.available_permits() < self.thread_count;
         let place = self.places.acquire(from).await;
         let thread = self.threads.clone().acquire_owned().await.ok()?;
         let (result_tx, result_rx) = oneshot::channel();
