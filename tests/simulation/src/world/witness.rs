@@ -33,13 +33,28 @@ pub(super) struct Resignation {
     last: Position,
 }
 
+impl Resignation {
+    /// True while `record` demands the entry that the holder has left there. A later leader of the same witness replaces that entry.
+    fn is_in_force(&self, witness: WitnessId, record: &Record) -> bool {
+        self.witness == witness && self.last == record.last
+    }
+}
+
+/// The member without which the witness may give no vote. That is its holder, or a holder that has resigned: unlike a leader
+/// that releases the witness, it leaves a position in the record that no other disk may have reached.
+fn needed_member(
+    witness: WitnessId,
+    record: &Record,
+    resignation: Option<Resignation>,
+) -> Option<MemberId> {
+    let resignation = resignation.filter(|it| it.is_in_force(witness, record));
+    record.holder().or(resignation.map(|it| it.member))
+}
+
 impl State {
-    /// The member without which the witness may give no vote. That is its holder, or a holder that has resigned: unlike a leader
-    /// that releases the witness, it leaves a position in the record that no other disk may have reached.
+    /// The member that the witness needs, given the last resignation in this run.
     pub(super) fn needed_member(&self, witness: WitnessId, record: &Record) -> Option<MemberId> {
-        let resignation =
-            self.resignation.filter(|it| it.witness == witness && it.last == record.last);
-        record.holder().or(resignation.map(|it| it.member))
+        needed_member(witness, record, self.resignation)
     }
 
     /// The witness that each member with a configuration knows, or None.
@@ -179,5 +194,27 @@ impl World {
             })
         };
         voters.iter().all(can_use)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kvorum_witness::Vote;
+
+    use super::*;
+
+    #[test]
+    fn the_witness_needs_a_resigned_holder_until_the_record_demands_another_entry() {
+        let (witness, member) = (WitnessId(1), MemberId(7));
+        let last = Position { term: 3, index: 20 };
+        let vote = Vote { term: 3, member, run_id: 1 };
+        let record = Record { counter: 5, vote, is_held: false, last };
+        let resignation = Some(Resignation { witness, member, last });
+
+        assert_eq!(needed_member(witness, &record, resignation), Some(member));
+        assert_eq!(needed_member(witness, &record, None), None, "it was released");
+        assert_eq!(needed_member(WitnessId(2), &record, resignation), None, "another witness");
+        let later = Record { last: Position { term: 4, index: 21 }, ..record };
+        assert_eq!(needed_member(witness, &later, resignation), None);
     }
 }

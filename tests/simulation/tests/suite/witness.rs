@@ -7,9 +7,10 @@ use crate::signs::run_seeds;
 const SEEDS: u64 = 40;
 
 /// Each must show in some seed.
-const SIGNS: [&str; 8] = [
+const SIGNS: [&str; 9] = [
     "witness: held",
     "witness: released",
+    "witness: holder resigned",
     "half lost: done",
     "record deleted",
     "location unmounted",
@@ -21,15 +22,4 @@ const SIGNS: [&str; 8] = [
 #[test]
 fn nothing_is_wrong_in_any_seed_with_a_witness() {
     run_seeds(Plan::draw_witness, SEEDS, &SIGNS);
-}
-
-/// In this seed, a holder resigns with an entry that its peer lacks. The witness then needs that former holder.
-#[test]
-fn the_judges_expect_no_vote_for_a_member_that_is_behind_a_resigned_holder() {
-    let outcome = Plan::draw_witness(1091).run();
-    assert!(!outcome.has_failed(), "{outcome}");
-    assert!(
-        outcome.faults.contains_key("witness: holder resigned"),
-        "find another seed: {outcome}"
-    );
 }
