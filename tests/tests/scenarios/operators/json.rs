@@ -15,6 +15,7 @@ const ENDING: &str = "put k v; get k; del k; txn; history k; undo k --to 2; undo
     quota set k --keys 9; quota list; quota delete k; backup now; backup status; snapshot status saved.db; \
     downgrade validate 3.6; downgrade enable 3.6; downgrade cancel; auth status; \
     role add r; role grant-permission r read k; role get r; role list; role revoke-permission r k; \
+    role grant-privilege r monitor; role revoke-privilege r monitor; \
     user add u:p; user passwd u --interactive=false; user grant-role u r; user get u; user list; \
     user revoke-role u r; user delete u; role delete r; \
     heap stats; heap policy; heap purge; heap set --profiling; heap profile heap.pb; \
