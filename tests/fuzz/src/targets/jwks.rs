@@ -1,9 +1,9 @@
 //! The keys and the tokens of another issuer of JWTs.
 //!
-//! Input: the same bytes are read as a JWKS file, and as a token for the keys in [`KEYS`].
+//! Input: the same bytes are read as a JWKS file, and as a token for the keys in `KEYS`.
 //!
 //! - A file that is accepted has a key, and has the same keys after a Windows editor has saved it.
-//! - No token is accepted but [`TOKEN`], because the private key is known to nobody.
+//! - No token is accepted but `TOKEN`, because the private key is known to nobody.
 
 use std::time::Duration;
 
