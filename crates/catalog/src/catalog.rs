@@ -183,7 +183,7 @@ impl Catalog {
         self.worker.call(move |database| Single::LastScrub.write(database, &fields))
     }
 
-    /// Closes the database and ends its thread, or leaves that behind after a second. Later calls are [`Unavailable`].
+    /// Closes the database and joins its thread, or leaves a thread that hangs behind after five seconds. Later calls are [`Unavailable`].
     pub fn close(&self) {
         self.worker.close();
     }

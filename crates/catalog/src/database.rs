@@ -7,7 +7,7 @@
 //! - A snapshot of sled's own index that a crash cut short keeps sled from opening. It is deleted first.
 //! - Rows are read forwards only: sled's iterator for the other direction adds a constant of 1 MiB to the program.
 
-use std::fs::{self, DirBuilder};
+use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io::ErrorKind;
 use std::ops::RangeInclusive;
 use std::os::unix::fs::DirBuilderExt;
@@ -79,6 +79,23 @@ impl Database {
             }
         }
         config.open().map(Database).map_err(failure)
+    }
+
+    /// Closes the database in `dir`, and waits until its files are closed.
+    ///
+    /// A thread of sled's pool may still use the main file after the last flush has returned. sled offers no way to wait for that
+    /// thread, but sled's lock on the file ends when the file is closed.
+    pub(crate) fn close(self, dir: &Path) {
+        let main_file = File::open(dir.join(MAIN_FILE));
+        drop(self);
+        // If somebody has deleted the directory, there is no lock to wait for.
+        let Ok(main_file) = main_file else { return };
+        for _ in 0..LOCK_TRIES_MAX {
+            match main_file.try_lock() {
+                Err(TryLockError::WouldBlock) => sleep(LOCK_PAUSE),
+                Ok(()) | Err(TryLockError::Error(_)) => return,
+            }
+        }
     }
 
     /// Writes all rows into new files in `dir`, each with the value that `change` returns. sled's log keeps removed rows, so
@@ -190,5 +207,22 @@ mod tests {
         let dir = parent.path().join("catalog");
         let _database = Database::open(&dir).unwrap();
         assert_eq!(fs::metadata(&dir).unwrap().permissions().mode() & 0o077, 0);
+    }
+
+    #[test]
+    fn close_waits_until_the_last_thread_has_let_go_of_the_files() {
+        let parent = tempfile::tempdir().unwrap();
+        let dir = parent.path().join("catalog");
+        let database = Database::open(&dir).unwrap();
+        // Stands for the reference that a thread of sled's pool keeps until its write has ended.
+        let reference = database.0.clone();
+        std::thread::scope(|scope| {
+            scope.spawn(move || {
+                sleep(Duration::from_millis(50));
+                drop(reference);
+            });
+            database.close(&dir);
+            File::open(dir.join(MAIN_FILE)).unwrap().try_lock().unwrap();
+        });
     }
 }

@@ -6,8 +6,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::thread;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
+use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -21,6 +21,9 @@ const JOBS_MAX: usize = 16;
 
 /// The time after which a job counts as hung.
 const JOB_TIME_MAX: Duration = Duration::from_secs(30);
+
+/// The time that closing may take. Closing syncs a file, which takes more than a second on a busy disk.
+const CLOSE_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// The number of panics and hangs after which no database is opened any more. Each leaks one.
 const LEAKS_MAX: u32 = 3;
@@ -63,6 +66,7 @@ struct Thread {
     activity: Arc<Activity>,
     /// Disconnected when the thread has closed the database.
     running: Receiver<Infallible>,
+    handle: JoinHandle<()>,
 }
 
 #[derive(Default)]
@@ -115,13 +119,16 @@ impl Worker {
         rx.recv_timeout(time_max).map_err(|_| Unavailable)
     }
 
-    /// Closes the database, unless that takes longer than a call may. Later calls are [`Unavailable`].
+    /// Closes the database and joins the thread. A thread that hangs is left behind. Later calls are [`Unavailable`].
     pub(crate) fn close(&self) {
         let state = std::mem::replace(&mut *self.state.lock(), State::Closed);
-        if let State::Running(Thread { jobs, activity, running }) = state {
-            drop(jobs);
-            let _ = running.recv_timeout(self.shared.options.call_time_max);
-            activity.is_abandoned.store(true, Ordering::Release);
+        let State::Running(Thread { jobs, activity, running, handle }) = state else { return };
+        drop(jobs);
+        // A join has no time limit, so it begins only when the thread has returned from its last call into sled.
+        match running.recv_timeout(CLOSE_TIME_MAX) {
+            // An error would be a panic in `on_discard`, which has been printed.
+            Err(RecvTimeoutError::Disconnected) => drop(handle.join()),
+            Err(RecvTimeoutError::Timeout) => activity.is_abandoned.store(true, Ordering::Release),
         }
     }
 
@@ -148,14 +155,17 @@ impl Worker {
         let (runs, running) = sync_channel(0);
         let shared = self.shared.clone();
         let activity = Arc::<Activity>::default();
-        let thread = Thread { jobs, activity: activity.clone(), running };
+        let own_activity = activity.clone();
         let builder = thread::Builder::new().name(shared.options.thread_name.clone());
         let spawned = builder.spawn(move || {
-            failure.inspect(|failure| shared.discard(failure));
-            shared.serve(&queue, &activity);
+            if let Some(failure) = failure {
+                shared.discard(&failure);
+            }
+            shared.serve(&queue, &own_activity);
             drop(runs);
         });
-        spawned.map(|_| thread).map_err(|_| Unavailable)
+        let handle = spawned.map_err(|_| Unavailable)?;
+        Ok(Thread { jobs, activity, running, handle })
     }
 }
 
@@ -190,7 +200,9 @@ impl Shared {
                 self.discard(&failure);
             }
         }
-        let _ = catch_unwind(AssertUnwindSafe(|| drop(open.take())));
+        if let Some(database) = open.take() {
+            let _ = catch_unwind(AssertUnwindSafe(|| database.close(&self.options.dir)));
+        }
     }
 
     fn run(&self, job: Job, open: &mut Option<Database>) -> Result<(), Failure> {
@@ -219,6 +231,8 @@ impl Shared {
 
 #[cfg(test)]
 mod tests {
+    use std::cell::Cell;
+
     use tempfile::TempDir;
 
     use super::*;
@@ -286,6 +300,30 @@ mod tests {
         assert_eq!(read(&worker), Ok(None));
         assert_eq!(failures.recv().unwrap(), "sled hangs");
         release.send(()).unwrap();
+    }
+
+    #[test]
+    fn close_returns_after_the_thread_has_exited() {
+        /// Stands for sled's thread-local garbage, which is freed after the thread's function has returned.
+        struct SlowToFree(SyncSender<()>);
+        impl Drop for SlowToFree {
+            fn drop(&mut self) {
+                thread::sleep(Duration::from_millis(50));
+                let _ = self.0.send(());
+            }
+        }
+        thread_local!(static GARBAGE: Cell<Option<SlowToFree>> = const { Cell::new(None) });
+
+        let dir = TempDir::new().unwrap();
+        let (worker, _failures) = worker(&dir);
+        let (freed, has_freed) = sync_channel(1);
+        let leave_garbage = |_: &Database| {
+            GARBAGE.set(Some(SlowToFree(freed)));
+            Ok(())
+        };
+        worker.call(leave_garbage).unwrap();
+        worker.close();
+        assert_eq!(has_freed.try_recv(), Ok(()));
     }
 
     #[test]
