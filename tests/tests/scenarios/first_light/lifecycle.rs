@@ -2,12 +2,11 @@
 
 use std::os::unix::net::UnixStream;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
+use kvorum_client::Client;
 use kvorum_server::{Server, StartError};
 use kvorum_testkit::{Cluster, Endpoint, Port, Process, WAIT_MAX, eventually};
-
-use crate::first_light::api::*;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_second_process_on_one_data_directory_is_refused() {
@@ -71,20 +70,37 @@ fn traces(dir: &Path) -> Vec<String> {
     threads.chain(files).collect()
 }
 
+/// Makes a member start its catalog's thread, by asking for the revision at a time.
+async fn open_catalog(client: &Client) {
+    client.put("a", "1").await.unwrap();
+    client.revision_at(SystemTime::now()).await.unwrap();
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 async fn a_dropped_member_leaves_no_thread_and_no_file() {
+    // A new thread has its parent's name until it first runs. So another member starts sled's pool of threads, which never exit.
+    let other = Cluster::of(1).start().await;
+    open_catalog(&other.client()).await;
+
     let dir = tempfile::tempdir().unwrap();
-    let server =
-        Server::builder().data_dir(dir.path()).thread_name_prefix("embed-").start().await.unwrap();
+    // The port stays reserved after the drop, so that no other test can take it.
+    let port = Port::reserve();
+    let builder = Server::builder()
+        .data_dir(dir.path())
+        .thread_name_prefix("embed-")
+        .listen_client_urls(vec![port.url().parse().unwrap()]);
+    let server = builder.start().await.unwrap();
     server.ready().await.unwrap();
-    let endpoint = Endpoint::new(&server.endpoints()[0]);
-    endpoint.put("a", "1").await.unwrap();
-    assert!(traces(dir.path()).len() > 4, "{:?}", traces(dir.path()));
+    let client = Client::builder().endpoint(port.url()).build().unwrap();
+    open_catalog(&client).await;
+    let running = traces(dir.path());
+    assert!(running.len() > 4 && running.contains(&"embed-catalog".to_owned()), "{running:?}");
+
     drop(server);
     assert_eq!(traces(dir.path()), Vec::<String>::new());
-    let status = endpoint.put("a", "2").await.unwrap_err();
-    assert_eq!(status.code(), Code::Unavailable);
+    // This panics if the member has left its listener open.
+    port.listen();
 }
 
 #[tokio::test(flavor = "multi_thread")]
