@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use kvorum_tls::{Ca, KeyPair, Purpose};
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 use crate::cli::process::Failure;
 use crate::config::{
@@ -16,6 +17,9 @@ use crate::net::certificates::write_private;
 
 /// Validity of the certificates of `--tls`.
 const VALIDITY: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+
+/// The characters of a path that would mean something else in a URL.
+const ESCAPED_IN_URL: &AsciiSet = &CONTROLS.add(b' ').add(b'%').add(b'#').add(b'?');
 
 /// The settings of every member.
 pub(super) struct SharedSettings {
@@ -91,7 +95,7 @@ fn create_location(folder: &Path) -> Result<String, String> {
     std::fs::create_dir(folder)
         .map_err(|error| format!("cannot create {}: {error}", folder.display()))?;
     let path = folder.display().to_string();
-    Ok(format!("file://{}", path.replace('%', "%25").replace('#', "%23").replace('?', "%3F")))
+    Ok(format!("file://{}", utf8_percent_encode(&path, ESCAPED_IN_URL)))
 }
 
 /// The files of a CA, and of the certificates that it has signed for members and clients.

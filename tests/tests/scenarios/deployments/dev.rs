@@ -59,6 +59,11 @@ struct Dev {
 
 impl Dev {
     async fn start(flags: &[&str]) -> Dev {
+        Dev::start_under(&[], flags).await
+    }
+
+    /// Starts it through the command `wrapper`, such as `env NAME=VALUE`.
+    async fn start_under(wrapper: &[String], flags: &[&str]) -> Dev {
         let log_dir = tempfile::tempdir().unwrap();
         // Every `kvorum dev` prefers the same ports, and could take one while a member of this cluster restarts. So each cluster
         // gets an address of its own where the system has more than one on loopback.
@@ -71,7 +76,7 @@ impl Dev {
         };
         let address = format!("{ip}:{}", port.number());
         let arguments = [&["dev", "--address", &address], flags].concat();
-        let process = Process::start(arguments, &log_dir.path().join("log"));
+        let process = Process::start_under(wrapper, arguments, &log_dir.path().join("log"));
         let banner = banner(&process, "Ctrl-C").await;
         let dir = banner.split_once("data in ").unwrap().1.split(' ').next().unwrap().to_owned();
         let urls = banner.lines().map(str::trim).filter(|line| line.starts_with("http://"));
@@ -180,5 +185,20 @@ async fn without_a_quorum_a_wipe_is_refused_and_a_start_does_not_wait() {
     assert!(reply.contains("start another one"), "{reply}");
     assert_eq!(dev.command("start", "dev-2").0, 0);
     dev.wait_for_value(1, "1").await;
+    dev.process.terminate();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn backups_work_in_a_temporary_folder_whose_name_needs_escaping_in_a_url() {
+    let parent = tempfile::Builder::new().prefix("%41#?é").tempdir().unwrap();
+    let wrapper = ["env".to_owned(), format!("TMPDIR={}", parent.path().display())];
+    let mut dev = Dev::start_under(&wrapper, &["--backups"]).await;
+    dev.endpoints[0].put("k", "1").await.unwrap();
+    let location = std::path::Path::new(&dev.dir).join("backups");
+    assert!(location.starts_with(parent.path()), "{}", dev.dir);
+    eventually("an upload", async || {
+        location.read_dir().unwrap().next().map(drop).ok_or_else(|| dev.process.log())
+    })
+    .await;
     dev.process.terminate();
 }
