@@ -9,7 +9,7 @@ use kvorum_testkit::{Cluster, executable};
 use super::run;
 
 /// Starts a member on a terminal, with a client port that is taken, so that it logs and exits. Returns the screen.
-fn screen_of_failed_start(flags: &str) -> String {
+fn screen_of_failed_start(flags: &str, variables: &[(&str, &str)]) -> String {
     let dir = tempfile::tempdir().unwrap();
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", taken.local_addr().unwrap());
@@ -20,18 +20,31 @@ fn screen_of_failed_start(flags: &str) -> String {
     let mut terminal = Command::new("script");
     terminal.args(["--quiet", "--command", &line, "/dev/null"]).current_dir(&dir);
     terminal.env("SHELL", "/bin/sh").env("KVORUM_ALLOW_VOLATILE_DATA", "true");
+    terminal.env("TERM", "xterm").env_remove("NO_COLOR").envs(variables.iter().copied());
     String::from_utf8(terminal.output().unwrap().stdout).unwrap()
 }
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs the script of util-linux")]
 fn a_terminal_gets_text_with_each_message_once_unless_a_format_is_chosen() {
-    let screen = screen_of_failed_start("");
+    let screen = screen_of_failed_start("", &[]);
     assert!(screen.contains("starting") && !screen.contains('{'), "{screen}");
     assert_eq!(screen.matches("cannot listen").count(), 1, "{screen}");
     for flags in ["--log-format json", "--logger zap"] {
-        let screen = screen_of_failed_start(flags);
+        let screen = screen_of_failed_start(flags, &[]);
         assert!(screen.contains(r#""msg":"starting""#), "{flags}: {screen}");
+    }
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs the script of util-linux")]
+fn a_terminal_gets_colours_unless_the_environment_refuses_them() {
+    const ESCAPE: char = '\x1b';
+    let screen = screen_of_failed_start("", &[]);
+    assert!(screen.contains(ESCAPE), "{screen}");
+    for variable in [("NO_COLOR", "1"), ("TERM", "dumb")] {
+        let screen = screen_of_failed_start("", &[variable]);
+        assert!(screen.contains("starting") && !screen.contains(ESCAPE), "{variable:?}: {screen}");
     }
 }
 
