@@ -94,7 +94,8 @@ impl SharedSettings {
 fn create_location(folder: &Path) -> Result<String, String> {
     std::fs::create_dir(folder)
         .map_err(|error| format!("cannot create {}: {error}", folder.display()))?;
-    let path = folder.display().to_string();
+    // This removes a doubled slash, as in `TMPDIR=/tmp//mine`, which a location's URL must not have.
+    let path = folder.components().collect::<PathBuf>().display().to_string();
     Ok(format!("file://{}", utf8_percent_encode(&path, ESCAPED_IN_URL)))
 }
 

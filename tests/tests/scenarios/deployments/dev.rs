@@ -191,12 +191,11 @@ async fn without_a_quorum_a_wipe_is_refused_and_a_start_does_not_wait() {
 #[tokio::test(flavor = "multi_thread")]
 async fn backups_work_in_a_temporary_folder_whose_name_needs_escaping_in_a_url() {
     let parent = tempfile::Builder::new().prefix("%41#?é").tempdir().unwrap();
-    let wrapper = ["env".to_owned(), format!("TMPDIR={}", parent.path().display())];
+    let wrapper = ["env".to_owned(), format!("TMPDIR={}//.", parent.path().display())];
     let mut dev = Dev::start_under(&wrapper, &["--backups"]).await;
-    dev.endpoints[0].put("k", "1").await.unwrap();
     let location = std::path::Path::new(&dev.dir).join("backups");
     assert!(location.starts_with(parent.path()), "{}", dev.dir);
-    eventually("an upload", async || {
+    eventually("a file in the location", async || {
         location.read_dir().unwrap().next().map(drop).ok_or_else(|| dev.process.log())
     })
     .await;
