@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use crate::error::{Failure, TimeError, Unavailable};
+use crate::error::{Failure, LeftBehind, TimeError, Unavailable};
 use crate::lookup::{Setbacks, check_stretches};
 use crate::mark_index::{Position, Update};
 use crate::mark_source::MarkSource;
@@ -20,7 +20,7 @@ const CALL_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// A member's catalog. Clones are handles to the same one.
 ///
-/// - Methods block, for at most a second each time that they ask sled.
+/// - Methods block, for at most a second each time that they ask sled, unless they name another limit.
 /// - Any row may be gone at any time.
 /// - Nothing runs between calls. Thread and directory are created by the first one.
 #[derive(Clone)]
@@ -183,8 +183,8 @@ impl Catalog {
         self.worker.call(move |database| Single::LastScrub.write(database, &fields))
     }
 
-    /// Closes the database and joins its thread, or leaves a thread that hangs behind after five seconds. Later calls are [`Unavailable`].
-    pub fn close(&self) {
-        self.worker.close();
+    /// Closes the database and joins its thread, or leaves the thread behind after `time_max`. Later calls are [`Unavailable`].
+    pub fn close(&self, time_max: Duration) -> Result<(), LeftBehind> {
+        self.worker.close(time_max)
     }
 }

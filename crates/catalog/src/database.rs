@@ -23,8 +23,8 @@ const CACHE_BYTES: u64 = 256 << 10;
 /// The size of a segment of sled's log, and so of its write buffer. sled's default is 512 KiB.
 const SEGMENT_BYTES: usize = 64 << 10;
 
-/// The number of attempts to lock the database. One that this process has just closed stays locked until sled's own
-/// threads have released it.
+/// The number of attempts to lock the database, in order to open it or to see that it is closed. A database that this process
+/// has just dropped stays locked until sled's own threads have released it.
 const LOCK_TRIES_MAX: u32 = 1000;
 const LOCK_PAUSE: Duration = Duration::from_millis(5);
 

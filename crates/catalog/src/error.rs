@@ -49,3 +49,8 @@ pub enum TimeError {
         later: [i64; 2],
     },
 }
+
+/// The catalog's thread has not ended in time, and may still have its files open.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
+#[error("the catalog's thread has not ended in time")]
+pub struct LeftBehind;

@@ -33,7 +33,7 @@ mod usage;
 mod catalog;
 
 pub use catalog::{Catalog, Erasure, Progress, ScrubRecord};
-pub use error::{Failure, TimeError, Unavailable};
+pub use error::{Failure, LeftBehind, TimeError, Unavailable};
 pub use lookup::{SETBACK_SECONDS_MAX, check_stretches, revision_at};
 pub use mark_source::{MarkSource, Marks};
 pub use usage::UsageSample;

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use crate::database::{Database, Key};
-use crate::error::{Failure, Unavailable};
+use crate::error::{Failure, LeftBehind, Unavailable};
 use crate::rows;
 
 /// The most jobs that wait for the thread. Further calls are [`Unavailable`] at once.
@@ -21,9 +21,6 @@ const JOBS_MAX: usize = 16;
 
 /// The time after which a job counts as hung.
 const JOB_TIME_MAX: Duration = Duration::from_secs(30);
-
-/// The time that closing may take. Closing syncs a file, which takes more than a second on a busy disk.
-const CLOSE_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// The number of panics and hangs after which no database is opened any more. Each leaks one.
 const LEAKS_MAX: u32 = 3;
@@ -119,17 +116,21 @@ impl Worker {
         rx.recv_timeout(time_max).map_err(|_| Unavailable)
     }
 
-    /// Closes the database and joins the thread. A thread that hangs is left behind. Later calls are [`Unavailable`].
-    pub(crate) fn close(&self) {
+    /// Closes the database and joins the thread, or leaves the thread behind after `time_max`. Later calls are [`Unavailable`].
+    pub(crate) fn close(&self, time_max: Duration) -> Result<(), LeftBehind> {
         let state = std::mem::replace(&mut *self.state.lock(), State::Closed);
-        let State::Running(Thread { jobs, activity, running, handle }) = state else { return };
+        let State::Running(Thread { jobs, activity, running, handle }) = state else {
+            return Ok(());
+        };
         drop(jobs);
         // A join has no time limit, so it begins only when the thread has returned from its last call into sled.
-        match running.recv_timeout(CLOSE_TIME_MAX) {
-            // An error would be a panic in `on_discard`, which has been printed.
-            Err(RecvTimeoutError::Disconnected) => drop(handle.join()),
-            Err(RecvTimeoutError::Timeout) => activity.is_abandoned.store(true, Ordering::Release),
+        if running.recv_timeout(time_max) == Err(RecvTimeoutError::Timeout) {
+            activity.is_abandoned.store(true, Ordering::Release);
+            return Err(LeftBehind);
         }
+        // The join fails only after a panic in `on_discard`, which has been printed.
+        let _ = handle.join();
+        Ok(())
     }
 
     fn submit(&self, job: Job) -> Result<(), Unavailable> {
@@ -200,9 +201,15 @@ impl Shared {
                 self.discard(&failure);
             }
         }
-        if let Some(database) = open.take() {
-            let _ = catch_unwind(AssertUnwindSafe(|| database.close(&self.options.dir)));
-        }
+        let Some(database) = open.take() else { return };
+        let _ = catch_unwind(AssertUnwindSafe(|| {
+            if activity.is_abandoned.load(Ordering::Acquire) {
+                // Nobody waits for this thread, and the files in the directory may be those of its successor.
+                drop(database);
+            } else {
+                database.close(&self.options.dir);
+            }
+        }));
     }
 
     fn run(&self, job: Job, open: &mut Option<Database>) -> Result<(), Failure> {
@@ -322,7 +329,7 @@ mod tests {
             Ok(())
         };
         worker.call(leave_garbage).unwrap();
-        worker.close();
+        worker.close(FOREVER).unwrap();
         assert_eq!(has_freed.try_recv(), Ok(()));
     }
 
@@ -331,7 +338,7 @@ mod tests {
         let dir = TempDir::new().unwrap();
         let (first, _failures) = worker(&dir);
         first.call(|database| Single::Format.write(database, &[2])).unwrap();
-        first.close();
+        first.close(FOREVER).unwrap();
         assert_eq!(read(&first), Err(Unavailable));
 
         let second = Worker { shared: first.shared.clone(), state: Mutex::new(State::NotStarted) };

@@ -26,8 +26,9 @@ type Outcome = Option<Result<(), FatalError>>;
 ///
 /// - Dropping it stops the member without notice to its cluster, joins all its threads and closes all its files. That
 ///   blocks for as long as a disk write takes. [`Server::stop`] shuts down gracefully.
-/// - A thread that hangs in a disk call for several seconds is not waited for. It keeps the lock on the data directory
-///   for as long as it lives, so that nobody else writes there, and [`Server::wait`] returns an error.
+/// - A thread that hangs in a disk call for several seconds is not waited for, and [`Server::wait`] returns an error. A
+///   thread that writes the log or the store keeps the lock on the data directory for as long as it lives, so that nobody
+///   else writes there.
 pub struct Server {
     started: Started,
     thread: CoreThread,

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvorum_catalog::{Catalog, TimeError, Unavailable};
+use kvorum_catalog::{Catalog, LeftBehind, TimeError, Unavailable};
 use kvorum_consensus::{Clock, WallClock};
 use kvorum_metrics::Gauge;
 use kvorum_mvcc::{StoreReader, View};
@@ -104,10 +104,10 @@ impl RevisionTimes {
         }
     }
 
-    /// Records the rest of this run's uptime, and closes the catalog.
-    pub(crate) fn close(&self) {
+    /// Records the rest of this run's uptime, and closes the catalog, which may take up to `time_max`.
+    pub(crate) fn close(&self, time_max: Duration) -> Result<(), LeftBehind> {
         self.record_uptime();
-        self.catalog.iter().for_each(Catalog::close);
+        self.catalog.as_ref().map_or(Ok(()), |catalog| catalog.close(time_max))
     }
 
     /// Returns the newest revision that is older than the retention by the uptime.

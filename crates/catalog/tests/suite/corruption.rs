@@ -26,7 +26,7 @@ fn corrupt_files_change_no_answer() {
         fixture.reopen();
         history.seconds.extend(2000..3000);
         fixture.update(&history);
-        fixture.catalog.close();
+        fixture.close();
 
         let files = fs::read_dir(&fixture.dir).unwrap().map(|entry| entry.unwrap().path());
         let mut files: Vec<_> = files.filter(|path| path.is_file()).collect();

@@ -90,8 +90,12 @@ impl Fixture {
         }
     }
 
+    pub fn close(&self) {
+        self.catalog.close(RETRY_TIME_MAX).unwrap();
+    }
+
     pub fn reopen(&mut self) {
-        self.catalog.close();
+        self.close();
         self.catalog = open(self.dir.clone(), self.discards.clone());
     }
 

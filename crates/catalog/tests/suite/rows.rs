@@ -10,7 +10,7 @@ use crate::model::{Fixture, History, retry};
 #[test]
 fn nothing_is_created_before_the_first_call() {
     let fixture = Fixture::new();
-    fixture.catalog.close();
+    fixture.close();
     assert!(!fixture.dir.exists());
 }
 

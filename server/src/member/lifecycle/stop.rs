@@ -7,7 +7,7 @@ use kvorum_consensus::FatalError::Hung;
 use kvorum_consensus::TransferError;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
-use tracing::{info, warn};
+use tracing::{error, info, warn};
 
 use super::{Running, Stop};
 use crate::member::error::FatalError;
@@ -81,9 +81,16 @@ impl Running {
         metrics.shut_down(END_TIME_MAX);
         // A request may hang in the same disk call as a worker.
         ports.shut_down(END_TIME_MAX);
-        revision_times.close();
+        // The catalog is closed last, so that its sync does not wait behind the writes of the last checkpoint.
         if let Err(worker) = workers.join(|| progress.written_at()) {
             member.fail(Hung { worker, time: END_TIME_MAX });
+            // The disk hangs, so a wait for the catalog would only delay the exit.
+            let _ = revision_times.close(Duration::ZERO);
+        } else if revision_times.close(END_TIME_MAX).is_err() {
+            error!(
+                "the catalog's thread hangs, most likely in a disk call: leaving it behind; no data is lost, check the disk"
+            );
+            member.fail(Hung { worker: "catalog", time: END_TIME_MAX });
         }
         match member.fatal().now_or_never() {
             Some(failure) => Err(failure.into()),

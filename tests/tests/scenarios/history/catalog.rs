@@ -1,7 +1,11 @@
-//! Catalogs that are deleted or corrupt.
+//! Catalogs that are deleted, are corrupt or hang.
 
 use std::fs;
+use std::process::Command;
+use std::time::SystemTime;
 
+use kvorum_client::Client;
+use kvorum_server::Server;
 use kvorum_testkit::Cluster;
 
 use super::{changes, put_at, value_at, wait_for_metric};
@@ -63,4 +67,29 @@ async fn a_catalog_that_cannot_be_created_stops_nothing() {
     assert_all_is_served(&cluster).await;
     cluster.client().put("k", "d").await.unwrap();
     cluster.stop(0).await;
+}
+
+/// Regression: the stop reported success, although it had left the catalog's thread behind.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_catalog_that_hangs_stops_nothing_and_is_reported_by_the_shutdown() {
+    let dir = tempfile::tempdir().unwrap();
+    let start = || Server::builder().data_dir(dir.path()).start();
+    start().await.unwrap().stop().await.unwrap();
+    let catalog = dir.path().join("member/catalog");
+    let _ = fs::remove_dir_all(&catalog);
+    fs::create_dir(&catalog).unwrap();
+    // sled reads its settings from this file. Opening a named pipe blocks until somebody opens its other end.
+    let settings = catalog.join("conf");
+    assert!(Command::new("mkfifo").arg(&settings).status().unwrap().success());
+
+    let server = start().await.unwrap();
+    server.ready().await.unwrap();
+    let client = Client::builder().endpoint(&server.endpoints()[0]).build().unwrap();
+    client.put("k", "a").await.unwrap();
+    assert_eq!(client.revision_at(SystemTime::now()).await.unwrap(), 2);
+
+    let error = server.stop().await.unwrap_err().to_string();
+    assert!(error.contains("`catalog` has not come back"), "{error}");
+    // Let the thread go.
+    fs::File::options().read(true).write(true).open(&settings).unwrap();
 }
