@@ -5,7 +5,7 @@
 name: kvorum
 
 x-member: &member
-  image: ${KVORUM_IMAGE:-localhost/kvorum:0.5.0}
+  image: ${KVORUM_IMAGE:-localhost/kvorum:0.6.0}
   restart: unless-stopped
   read_only: true
   tmpfs: [/tmp]

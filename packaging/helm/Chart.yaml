@@ -2,7 +2,7 @@ apiVersion: v2
 name: kvorum
 description: A replicated key-value store with etcd's API, whose members look after themselves
 type: application
-version: 0.5.0
-appVersion: 0.5.0
+version: 0.6.0
+appVersion: 0.6.0
 kubeVersion: ">=1.26.0-0"
 keywords: [etcd, key-value, raft]
