@@ -190,6 +190,12 @@ impl<E: Environment> Member<E> {
         self.inner.read_index.has_caught_up()
     }
 
+    /// True if the log has a change of users, roles or permissions that is not applied. It may have been acknowledged, so the
+    /// auth state of [`Member::reader`] must grant nothing before a read barrier.
+    pub fn has_unapplied_auth_change(&self) -> bool {
+        self.inner.raft.auth_changes.has_any_from(self.inner.reads.first_unapplied())
+    }
+
     /// Renews a lease. Returns the number of seconds it lives at least from now on, whoever leads, or 0 if there is no
     /// such lease. May be called on any runtime.
     pub async fn keep_alive(&self, id: LeaseId) -> Result<i64, LeaseError> {

@@ -2,6 +2,7 @@
 
 pub(crate) mod adapters;
 mod attempt;
+mod auth_changes;
 mod confirmation;
 mod early_commit;
 mod leadership;
@@ -27,6 +28,7 @@ use crate::peers::{OwnHistory, Peers};
 
 pub(crate) use self::attempt::RestoreAttempt;
 pub use self::attempt::{Takeover, TakeoverError};
+pub(crate) use self::auth_changes::AuthChanges;
 pub(crate) use self::confirmation::{Confirmations, ReadPosition};
 pub(crate) use self::early_commit::{Syncs, WithdrawnReport};
 pub(crate) use self::leadership::LeadershipTracker;
@@ -47,6 +49,7 @@ pub(crate) struct RaftMember<E: Environment> {
     pub(crate) reader: MachineReader,
     pub(crate) peers: Arc<Peers<E::Transport>>,
     pub(crate) history: Arc<OwnHistory>,
+    pub(crate) auth_changes: Arc<AuthChanges>,
     pub(crate) sole_member: Arc<SoleMember>,
     pub(crate) leadership: LeadershipTracker,
     pub(crate) confirmations: Confirmations,

@@ -247,6 +247,11 @@ impl Reads {
         serve(unapplied, Err(ReadBarrierError::TimeoutApplying));
     }
 
+    /// The index of the first entry that is not applied and published yet.
+    pub(crate) fn first_unapplied(&self) -> u64 {
+        self.applied.load(Ordering::Acquire)
+    }
+
     /// True if no read waits.
     pub(crate) fn is_idle(&self) -> bool {
         self.queue.lock().count == 0

@@ -19,7 +19,7 @@ use crate::raft::adapters::{
 };
 use crate::raft::witness::Witness;
 use crate::raft::{
-    Confirmations, LeadershipTracker, Progress, RaftMember, RestoreAttempt, RoundTrips,
+    AuthChanges, Confirmations, LeadershipTracker, Progress, RaftMember, RestoreAttempt, RoundTrips,
     SyncReports, WithdrawnReport,
 };
 use crate::storage::Transfers;
@@ -38,7 +38,7 @@ pub(super) async fn build_raft<E: Environment>(
     let raft_error = |error: &dyn std::fmt::Display| {
         stop.fatal().map_or_else(|| StartError::Engine(error.to_string()), StartError::Fatal)
     };
-    let history = Arc::new(own_history(machine, log, startup).await?);
+    let (history, auth_changes) = scan_unapplied(machine, log, startup).await?;
     let addresses = peer_addresses(settings, machine, peer_list).into();
     let timeout = settings.election_timeout;
     let Transfers { warnings, clock, checkpoints, .. } = transfers.clone();
@@ -46,9 +46,7 @@ pub(super) async fn build_raft<E: Environment>(
     let peers = Arc::new(Peers::new(setup.transport.clone(), addresses, handshaker, timeout));
 
     let sole = Arc::new(SoleMember::new(settings.id, log.vote().as_ref().map(vote_from_log)));
-    let mut log_store = log_store(base, sole.clone(), machine);
-    // A run leads in a term once at most, so its id tells that leadership from any other.
-    log_store.record_leaderships(base.run_id, history.clone());
+    let log_store = log_store(base, sole.clone(), machine, history.clone(), auth_changes.clone());
     let sync_reports = Arc::new(SyncReports::new(log_store.events.clone()));
     let witness = Arc::new(Witness::new(settings, base.run_id, transfers.clock.clone()));
     let round_trips = Arc::new(RoundTrips::new(timeout));
@@ -81,6 +79,7 @@ pub(super) async fn build_raft<E: Environment>(
         reader: machine.reader(),
         peers,
         history,
+        auth_changes,
         sole_member: sole,
         leadership: LeadershipTracker::new(transfers.clock.clone()),
         confirmations: Confirmations::default(),
@@ -101,12 +100,21 @@ fn peer_addresses(settings: &Settings, machine: &Machine, peer_list: PeerList) -
     Addresses::new(Some(machine.reader()), peer_list).with_listed(listed)
 }
 
-fn log_store(base: &BaseComponents, sole: Arc<SoleMember>, machine: &Machine) -> LogStore {
+fn log_store(
+    base: &BaseComponents,
+    sole: Arc<SoleMember>,
+    machine: &Machine,
+    history: Arc<OwnHistory>,
+    auth_changes: Arc<AuthChanges>,
+) -> LogStore {
     let reader = machine.reader();
     let applied: AppliedIndex = Arc::new(move || reader.applied().map(|at| at.index));
     let retention = base.retention.clone();
     let limit: PurgeLimit = Arc::new(move || retention.purge_limit());
     let mut store = LogStore::new(base.log.clone(), sole, applied, limit, base.stop.clone());
+    // A run leads in a term once at most, so its id tells that leadership from any other.
+    store.record_leaderships(base.run_id, history);
+    store.auth_changes = auth_changes;
     if replay::committed_end(&base.log) > replay::next_index(machine) {
         // The replay has ended before an entry that needs a corrupt record.
         store.hide_committed();
@@ -114,20 +122,26 @@ fn log_store(base: &BaseComponents, sole: Arc<SoleMember>, machine: &Machine) ->
     store
 }
 
-/// The leaderships of the state, and those that begin in the log after it.
-async fn own_history(
+/// Reads the log after the state. Returns the leaderships of the state with those that begin there, and the changes of the auth state.
+async fn scan_unapplied(
     machine: &Machine,
     log: &Log,
     startup: &mut StartupWorkers,
-) -> Result<OwnHistory, StartError> {
-    let mut logged = Vec::new();
-    let visit = |entry: Entry| {
-        if let Payload::Leadership(id) = entry.payload {
-            logged.push(machine::Leadership { first: entry.position(), id });
+) -> Result<(Arc<OwnHistory>, Arc<AuthChanges>), StartError> {
+    let mut leaderships = Vec::new();
+    let auth_changes = AuthChanges::default();
+    let visit = |entry: Entry| match &entry.payload {
+        Payload::Leadership(id) => {
+            leaderships.push(machine::Leadership { first: entry.position(), id: *id });
         }
+        Payload::Commands(proposal) => {
+            auth_changes.appended(entry.position().index, &proposal.entry);
+        }
+        Payload::Blank | Payload::Membership(_) => {}
     };
     replay::scan(log, replay::next_index(machine), startup, visit).await?;
-    Ok(OwnHistory::new(machine.reader(), log.clone(), logged))
+    let history = OwnHistory::new(machine.reader(), log.clone(), leaderships);
+    Ok((Arc::new(history), Arc::new(auth_changes)))
 }
 
 /// Raft's configuration, derived from the two timings that the operator sets.

@@ -3,7 +3,8 @@
 //! - An append is visible to readers when it returns, and durable when its callback is called. openraft never waits for
 //!   it.
 //! - A vote is durable when `save_vote` returns. So is a truncation.
-//! - The commit index is not synced by itself. It is written together with the next record.
+//! - The commit index is not synced by itself. It is written together with the next record, or at once if it passes a
+//!   change of the auth state: a member that restarts without a quorum must know its newest users.
 //! - Entries that are not applied are never purged. Of the others, only as many are purged as `retention` allows, even
 //!   if openraft asks for more.
 
@@ -26,7 +27,7 @@ use crate::peers::OwnHistory;
 use crate::peers::messages::{
     Entry, LogId, Payload, TypeConfig, Vote, codec, log_id, position, vote_from_log, vote_to_log,
 };
-use crate::raft::LogEvents;
+use crate::raft::{AuthChanges, LogEvents};
 
 /// Maximum bytes of entries in one read for a peer. A single longer entry is read whole.
 const PEER_READ_BYTES_MAX: usize = 1024 * 1024;
@@ -52,6 +53,7 @@ pub(crate) struct LogStore {
     purge_limit: PurgeLimit,
     stop: Arc<Stop>,
     pub(crate) events: Arc<LogEvents>,
+    pub(crate) auth_changes: Arc<AuthChanges>,
     hides_committed: bool,
     /// The id for this member's leaderships, and the history that records all. None in openraft's storage tests.
     history: Option<(u64, Arc<OwnHistory>)>,
@@ -72,6 +74,7 @@ impl LogStore {
             purge_limit,
             stop,
             events: Arc::default(),
+            auth_changes: Arc::default(),
             hides_committed: false,
             history: None,
         }
@@ -283,7 +286,11 @@ impl<R: Runtime> RaftLogStorage<TypeConfig<R>> for LogStore {
                 "{committed} is committed, the log ends at {:?}",
                 self.log.last()
             );
+            let first_uncommitted = self.log.committed().map_or(0, |last| last.index + 1);
             self.log.set_committed(position(&committed));
+            if self.auth_changes.has_any_from(first_uncommitted) {
+                self.log.save_committed();
+            }
             self.events.record_commit();
         }
         Ok(())
@@ -313,6 +320,7 @@ impl<R: Runtime> RaftLogStorage<TypeConfig<R>> for LogStore {
             let (kind, payload) = codec::payload_bytes(&entry);
             match entry.payload {
                 Payload::Commands(proposal) => {
+                    self.auth_changes.appended(position.index, &proposal.entry);
                     tickets.extend(proposal.ticket.map(|ticket| (ticket, position)));
                     reservations.extend(proposal.reservation);
                 }
@@ -357,6 +365,7 @@ impl<R: Runtime> RaftLogStorage<TypeConfig<R>> for LogStore {
             return Err(io::Error::other(error));
         }
         self.voters.log_replaced();
+        self.auth_changes.truncated_from(last.map_or(0, |last| last + 1));
         wait_for(&self.stop, |done| self.log.truncate_after(last, done)).await
     }
 
