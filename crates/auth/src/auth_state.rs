@@ -186,8 +186,17 @@ impl AuthState {
         Ok(KeyAccess(Some(user.grants.get_or_init(|| self.compile(user)))))
     }
 
-    /// Returns an error unless the user may do everything. As in etcd, this does not depend on the revision at which
-    /// the request was admitted.
+    /// Returns an error if the user of a request has been deleted, or has got a new password, since the request was admitted.
+    /// Other changes do not matter, so that administrators can work at the same time.
+    ///
+    /// The user of a certificate need not exist. Its request is refused as old after any change, and admitted again.
+    pub fn check_account(&self, claim: Claim<'_>) -> Result<(), AuthError> {
+        let changed_at = self.user(claim.user).map_or(self.revision, User::since);
+        let has_user = !claim.user.is_empty();
+        if has_user && claim.revision < changed_at { Err(AuthError::OldRevision) } else { Ok(()) }
+    }
+
+    /// Returns an error unless the user may do everything.
     pub fn check_root(&self, user: &str) -> Result<(), AuthError> {
         if !self.is_enabled {
             return Ok(());

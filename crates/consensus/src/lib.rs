@@ -91,7 +91,7 @@
 //! quorum.
 //!
 //! 1. [`Member::change_members`] takes the change to the leader. Under the strict rules, the leader refuses a change
-//!    that puts the quorum at risk.
+//!    that puts the quorum at risk. It also checks the permission of the change's client again.
 //! 2. The change is committed and applied like a write. That changes the members.
 //! 3. The leader changes the configuration to match, by one voter at most in each entry (Raft thesis 4.1). A new member
 //!    enters the configuration as a learner. If its vote makes the quorum larger, it gets the vote only when it has

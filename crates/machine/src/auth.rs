@@ -15,6 +15,7 @@ use kvorum_proto::wire::{DeleteRangeRequest, LeaseRevokeRequest, PutRequest, Txn
 use kvorum_types::LeaseId;
 use prost::Message;
 
+use crate::cluster_version::{CLUSTER_VERSION_MAX, SENDER_CHECKS_VERSION};
 use crate::command_error::CommandError;
 use crate::permission::{Permissions, check_alarm_change};
 
@@ -50,13 +51,20 @@ impl From<Refused> for CommandError {
     }
 }
 
+/// Checks a change of members before the leader proposes it, by the rules of the newest cluster version.
+pub fn check_member_change(auth_state: &AuthState, command: &Command) -> Result<(), CommandError> {
+    Ok(check(auth_state, None, CLUSTER_VERSION_MAX, command.kind(), command)?)
+}
+
 /// Checks that the sender of a command may do what it does, under the auth state at the command's position in the log.
 ///
-/// `leases` is `None` while a start replays the log: which keys were attached then is not known. A command that was refused
-/// because of them is never replayed, see `State::lease_floor`.
+/// An entry must have the same outcome in every release, so a stricter rule counts only from its `cluster_version` on.
+///
+/// `leases` is `None` if the command names no lease.
 pub(crate) fn check(
     auth_state: &AuthState,
     leases: Option<&Table>,
+    cluster_version: u32,
     kind: CommandKind,
     command: &Command,
 ) -> Result<(), Refused> {
@@ -64,6 +72,10 @@ pub(crate) fn check(
         return Ok(());
     }
     let claim = Claim { user: &command.user, revision: command.auth_revision };
+    let checks_senders = cluster_version >= SENDER_CHECKS_VERSION;
+    if checks_senders {
+        auth_state.check_account(claim)?;
+    }
     let request = || command.request.clone();
     let permissions = || -> Result<_, AuthError> {
         let leases = move || leases.map_or_else(LeaseView::default, Table::view);
@@ -95,15 +107,19 @@ pub(crate) fn check(
         CommandKind::Downgrade | CommandKind::Quota | CommandKind::Auth => {
             auth_state.check_root(&command.user)?;
         }
-        // Only members propose these. Clients ask for changes of members, which are checked when the request arrives.
+        CommandKind::MemberAdd
+        | CommandKind::MemberRemove
+        | CommandKind::MemberUpdate
+        | CommandKind::MemberPromote => {
+            if checks_senders {
+                auth_state.check_root(&command.user)?;
+            }
+        }
+        // Only members propose these.
         CommandKind::Unspecified
         | CommandKind::MemberAttributes
         | CommandKind::LeaseExpire
         | CommandKind::LeaseCheckpoint
-        | CommandKind::MemberAdd
-        | CommandKind::MemberRemove
-        | CommandKind::MemberUpdate
-        | CommandKind::MemberPromote
         | CommandKind::MemberObserve
         | CommandKind::RaiseLevel => {}
     }
@@ -171,7 +187,10 @@ mod tests {
     use kvorum_mvcc as mvcc;
     use kvorum_proto::api::etcdserverpb::AlarmType;
     use kvorum_proto::api::etcdserverpb::alarm_request::AlarmAction;
-    use kvorum_proto::entry::{AuthAddUser, AuthEnable, AuthUserRole, Batch, Entry};
+    use kvorum_proto::entry::{
+        AuthAddUser, AuthChangePassword, AuthEnable, AuthUserRole, Batch, Entry, MemberAdd,
+        RaiseLevel,
+    };
     use kvorum_proto::wire::{CompactionRequest, LeaseGrantRequest};
     use kvorum_types::{ClusterId, Incarnation, MemberId, Position};
 
@@ -323,6 +342,44 @@ mod tests {
         let change = AuthChange { change: Some(EncodedChange::DeleteUser("bob".to_owned())) };
         let by_ada = by("ada", revision, CommandKind::Auth, &change);
         assert_eq!(member.apply(by_ada), denied(AuthError::PermissionDenied));
+    }
+
+    /// The command of `root` was admitted, and then its password was changed. The last two commands have no user, or `ada`.
+    #[test]
+    fn ended_access_is_refused_when_applied_only_from_its_cluster_version_on() {
+        for cluster_version in [SENDER_CHECKS_VERSION - 1, SENDER_CHECKS_VERSION] {
+            let mut member = Restartable::new();
+            let raise = RaiseLevel { level: cluster_version, ..RaiseLevel::default() };
+            member.apply(own(CommandKind::RaiseLevel, &raise)).unwrap();
+            member.add_users();
+            let admitted = member.auth_state().revision();
+            let add_role = |name: &str| {
+                let change = AuthChange { change: Some(EncodedChange::AddRole(name.to_owned())) };
+                by("root", admitted, CommandKind::Auth, &change)
+            };
+            let add_member = |user, revision, member_id| {
+                let add = MemberAdd { member_id, ..MemberAdd::default() };
+                by(user, revision, CommandKind::MemberAdd, &add)
+            };
+            assert_eq!(member.apply(add_role("first")), Ok(()));
+            assert_eq!(member.apply(add_role("second")), Ok(()), "the account is unchanged");
+            assert_eq!(member.apply(add_member("root", admitted, 2)), Ok(()));
+
+            let password = AuthChangePassword { name: "root".into(), password_hash: "new".into() };
+            member.change(EncodedChange::ChangePassword(password));
+            let grant = LeaseGrantRequest { id: 5, ttl: 100 };
+            for (command, error) in [
+                (add_role("third"), AuthError::OldRevision),
+                (add_member("root", admitted, 3), AuthError::OldRevision),
+                (by("deleted", admitted, CommandKind::LeaseGrant, &grant), AuthError::OldRevision),
+                (add_member("", 0, 4), AuthError::NoUserName),
+                (add_member("ada", admitted, 5), AuthError::PermissionDenied),
+            ] {
+                let is_refused = cluster_version >= SENDER_CHECKS_VERSION;
+                let expected = if is_refused { Err(CommandError::Auth(error)) } else { Ok(()) };
+                assert_eq!(member.apply(command.clone()), expected, "{command:?}");
+            }
+        }
     }
 
     #[test]

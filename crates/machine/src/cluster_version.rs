@@ -10,6 +10,7 @@
 //! | 2 | 0.3.0 | the commands MEMBER_OBSERVE and QUOTA; the peer messages of reversed connections, repairs, joins and reports, and records of first starts |
 //! | 3 | 0.4.0 | a witness in the Raft configuration |
 //! | 4 | 0.5.0 | privileges of roles |
+//! | 5 | 0.6.0 | a stricter check of senders when a command is applied: of changes of members, and of ended accounts |
 //!
 //! The version that a cluster uses is part of the replicated state. It starts at 0 and is raised by the command
 //! RAISE_LEVEL, which is proposed when a newer command is first needed and every member has announced support for it.
@@ -28,7 +29,7 @@ use kvorum_proto::wire::request_op::Request;
 use prost::Message;
 
 /// The newest cluster version that this release supports.
-pub const CLUSTER_VERSION_MAX: u32 = 4;
+pub const CLUSTER_VERSION_MAX: u32 = 5;
 
 /// The cluster version that first supports a witness.
 pub const WITNESS_VERSION: u32 = 3;
@@ -36,9 +37,13 @@ pub const WITNESS_VERSION: u32 = 3;
 /// The cluster version that first supports privileges of roles.
 pub const PRIVILEGES_VERSION: u32 = 4;
 
+/// The cluster version from which a command is refused when it is applied if its sender's account has ended, and a change of
+/// members if its sender lacks the role `root`. Below it, these checks are made only before the proposal.
+pub const SENDER_CHECKS_VERSION: u32 = 5;
+
 /// The first release that supports each cluster version, starting with 0.
 const FIRST_VERSIONS: [&str; CLUSTER_VERSION_MAX as usize + 1] =
-    ["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0"];
+    ["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0"];
 
 /// The first release that supports a cluster version. For an unknown one this is the current release.
 pub fn first_version(cluster_version: u32) -> &'static str {

@@ -233,7 +233,8 @@ fn check_sender(
     command: &Command,
 ) -> Result<(), CommandError> {
     let state = &mut *target.state;
-    let checked = auth::check(&state.auth, Some(&target.leases.table), kind, command);
+    let leases = Some(&target.leases.table);
+    let checked = auth::check(&state.auth, leases, state.cluster_version, kind, command);
     let Err(refused) = checked else { return Ok(()) };
     if kind == CommandKind::LeaseRevoke && refused == Refused::Auth(AuthError::PermissionDenied) {
         state.lease_floor = Some(target.position.index);

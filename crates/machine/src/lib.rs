@@ -61,7 +61,7 @@ pub mod txn;
 pub mod validate;
 
 pub use alarm::{Alarm, AlarmKind};
-pub use auth::OWN_REVISION;
+pub use auth::{OWN_REVISION, check_member_change};
 pub use checkpoint::{
     Backup, BackupBase, BackupChain, BackupCheck, BackupDigest, BackupError, BackupFile,
     BackupHead, BackupLabel, BackupStream, BackupSummary, BaseError, Bootstrap, Checkpoint,
@@ -78,6 +78,7 @@ pub use compat::{
 };
 pub use deferred::{DeferredRead, DeferredReads, PartialReply};
 pub use fatal::FatalError;
+pub use kvorum_auth::AuthError;
 pub use layout::Layout;
 pub use leadership::{LEADERSHIPS_MAX, Leadership};
 pub use leases::LeaseListener;

@@ -10,6 +10,7 @@ use super::lease_deadlines::{Decision, Job, LeaseDeadlines, Slot};
 use crate::environment::{Environment, ProposeError};
 use crate::storage::budget::Admitted;
 use crate::storage::cost::Cost;
+use crate::writes::Sender;
 
 /// Pause after a failed job, and before an expiry is tried again for which the disks had no space.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
@@ -99,7 +100,9 @@ impl<E: Environment> Leases<E> {
         if !job.decision.is_empty() {
             let kind = job.decision.kind();
             let request = job.request.clone();
-            outcome = self.proposals.propose_as_leader(job.term, kind, request).await.map(drop);
+            let proposing =
+                self.proposals.propose_as_leader(job.term, Sender::Member, kind, request);
+            outcome = proposing.await.map(drop);
         }
         if let (Err(ProposeError::NoSpace), Decision::Expire(leases)) = (&outcome, &job.decision) {
             self.deadlines.record_lack_of_space(job.term, leases);

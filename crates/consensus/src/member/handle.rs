@@ -491,14 +491,24 @@ impl<E: Environment> Member<E> {
         self.inner.pilot.is_spare()
     }
 
-    /// Changes the members of the cluster, and returns them once the change is applied here and counts for the quorum. To
-    /// be called on the runtime the member was started on.
+    /// Changes the members of the cluster for `sender`, and returns them once the change is applied here and counts for the
+    /// quorum. To be called on the runtime the member was started on.
+    pub async fn change_members_for(
+        &self,
+        sender: Sender,
+        change: MemberChange,
+        rules: Reconfiguration,
+    ) -> Result<Vec<machine::Member>, MemberChangeError> {
+        self.inner.changes.change(sender, change, rules).await
+    }
+
+    /// Like [`Member::change_members_for`], for a change of the member's own, which needs no permission.
     pub async fn change_members(
         &self,
         change: MemberChange,
         rules: Reconfiguration,
     ) -> Result<Vec<machine::Member>, MemberChangeError> {
-        self.inner.changes.change(change, rules).await
+        self.change_members_for(Sender::Member, change, rules).await
     }
 
     /// Stops Raft, answers all waiting requests, and lets the workers finish. Does not transfer the leadership

@@ -19,6 +19,7 @@ use tokio::sync::{Mutex, MutexGuard, Notify};
 use super::Changes;
 use crate::environment::Environment;
 use crate::peers::messages::{Membership, Node, Payload, StoredMembership, membership};
+use crate::writes::Sender;
 
 /// Wakes the task that changes the configuration, and serializes membership changes.
 #[derive(Default)]
@@ -248,7 +249,7 @@ impl<E: Environment> Changes<E> {
         tracing::info!(member = %id, "promoting a learner that keeps up with the leader");
         let request = MemberPromote { member_id: id.0 }.encode_to_vec().into();
         let kind = CommandKind::MemberPromote;
-        let proposed = self.proposals.propose_as_leader(term, kind, request).await;
+        let proposed = self.proposals.propose_as_leader(term, Sender::Member, kind, request).await;
         if let Err(error) = proposed {
             tracing::debug!(%error, "the learner was not promoted, will retry");
         }

@@ -2,12 +2,17 @@
 //!
 //! The checks are etcd's. They depend on which members have started and which answer, which the log does not know, so
 //! they cannot be repeated when the change is applied. What depends on the list of members alone is checked there.
+//!
+//! A change carries its sender. The member that took the request has checked the sender's permission, but the change may have
+//! waited for a leader since, or for other changes. So the leader checks the permission again, as its last step.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvorum_machine::{self as machine, BATCH_FORMAT_VERSION, COMMAND_FORMAT_VERSION, CommandError};
+use kvorum_machine::{
+    self as machine, AuthError, BATCH_FORMAT_VERSION, COMMAND_FORMAT_VERSION, CommandError,
+};
 use kvorum_policy::membership::rules::ChangeRules;
 use kvorum_proto::entry::{
     Batch, Command, CommandKind, Entry, MemberAdd, MemberPromote, MemberRemove, MemberUpdate,
@@ -24,6 +29,7 @@ use super::change::{MemberChange, MemberChangeError, Reconfiguration};
 use crate::environment::{Environment, ProposeError};
 use crate::peers::CallError;
 use crate::peers::messages::codec;
+use crate::writes::Sender;
 
 /// The delay before looking for a leader again.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
@@ -42,8 +48,22 @@ enum Attempt {
 
 /// A change as it is sent to the leader and written to the log.
 struct EncodedChange {
+    sender: Sender,
     kind: CommandKind,
     request: Bytes,
+}
+
+impl EncodedChange {
+    fn to_command(&self) -> Command {
+        let (user, auth_revision) = self.sender.fields();
+        Command {
+            kind: self.kind.into(),
+            format_version: COMMAND_FORMAT_VERSION,
+            user: user.to_owned(),
+            auth_revision,
+            request: self.request.clone(),
+        }
+    }
 }
 
 impl<E: Environment> Changes<E> {
@@ -51,6 +71,7 @@ impl<E: Environment> Changes<E> {
     /// has followed.
     pub(crate) async fn change(
         &self,
+        sender: Sender,
         change: MemberChange,
         rules: Reconfiguration,
     ) -> Result<Vec<machine::Member>, MemberChangeError> {
@@ -58,7 +79,7 @@ impl<E: Environment> Changes<E> {
         let _unanswered = self.configure.register_change();
         let since = self.raft.now();
         let left = || (since + self.raft.request_timeout()).saturating_sub(self.raft.now());
-        let committed = self.commit(&encode(change.clone(), rules), rules.strict).await;
+        let committed = self.commit(&encode(sender, change.clone(), rules), rules.strict).await;
         let position = match &committed {
             Ok(position) => *position,
             // The retry of a removal that timed out must not say that it is done before it is.
@@ -102,7 +123,8 @@ impl<E: Environment> Changes<E> {
         &self,
         change: MemberChange,
     ) -> Result<(), MemberChangeError> {
-        match self.change_as_leader(&encode(change, UNCHECKED), UNCHECKED.strict).await {
+        let encoded = encode(Sender::Member, change, UNCHECKED);
+        match self.change_as_leader(&encoded, UNCHECKED.strict).await {
             Attempt::Done(_) => Ok(()),
             Attempt::Refused(error) => Err(error),
             Attempt::NotLeader => Err(ProposeError::NotLeader.into()),
@@ -185,8 +207,12 @@ impl<E: Environment> Changes<E> {
         if let Err(error) = self.check_with_barrier(encoded, is_strict).await {
             return Attempt::Refused(error);
         }
-        let request = encoded.request.clone();
-        let proposing = self.proposals.propose_as_leader(term, encoded.kind, request);
+        if let Err(refusal) = self.check_sender(encoded).await {
+            return refusal;
+        }
+        let EncodedChange { sender, kind, request } = encoded;
+        let proposing =
+            self.proposals.propose_as_leader(term, sender.clone(), *kind, request.clone());
         match proposing.await {
             Ok(_) => {}
             Err(ProposeError::NotLeader | ProposeError::LeaderChanged) => {
@@ -198,6 +224,25 @@ impl<E: Environment> Changes<E> {
         Attempt::Done(self.raft.reader.applied().unwrap_or_default())
     }
 
+    /// Checks the permission of a change's client, under an auth state that has every acknowledged change.
+    async fn check_sender(&self, encoded: &EncodedChange) -> Result<(), Attempt> {
+        if encoded.sender == Sender::Member {
+            return Ok(());
+        }
+        if !self.has_passed_barrier().await {
+            return Err(Attempt::NotLeader);
+        }
+        let auth_state = self.raft.reader.auth().state();
+        let checked = machine::check_member_change(&auth_state, &encoded.to_command());
+        checked.map_err(|error| Attempt::Refused(applied(error)))
+    }
+
+    /// Takes a read barrier. False if no quorum confirms this leader in time.
+    async fn has_passed_barrier(&self) -> bool {
+        let time_limit = self.raft.election_timeout() + self.raft.barrier_time_max();
+        matches!(E::timeout(time_limit, Box::pin(self.reads.barrier())).await, Ok(Ok(())))
+    }
+
     async fn forward_to_leader(
         &self,
         leader: MemberId,
@@ -207,7 +252,10 @@ impl<E: Environment> Changes<E> {
     ) -> Attempt {
         let change = encoded.request.clone();
         let kind = encoded.kind as u32;
-        let request = peer::AdminRequest { change, kind, strict, asks_to_lead: false };
+        let (user, auth_revision) = encoded.sender.fields();
+        let client = (encoded.sender != Sender::Member)
+            .then(|| peer::AdminClient { user: user.to_owned(), auth_revision });
+        let request = peer::AdminRequest { change, kind, strict, asks_to_lead: false, client };
         let question = Body::AdminRequest(request);
         let peer = self.raft.peers.get(leader);
         let asking = peer.forward.call::<E::Runtime>(question);
@@ -225,7 +273,7 @@ impl<E: Environment> Changes<E> {
     pub(crate) async fn answer_follower(&self, request: peer::AdminRequest) -> peer::AdminReply {
         let kind =
             i32::try_from(request.kind).ok().and_then(|kind| CommandKind::try_from(kind).ok());
-        // The command is proposed as this member's own, with no permission check, so other kinds must be refused.
+        // Without a client, the command is proposed with no permission check, so other kinds must be refused.
         let is_change = |kind: &CommandKind| {
             use CommandKind as K;
             matches!(kind, K::MemberAdd | K::MemberRemove | K::MemberUpdate | K::MemberPromote)
@@ -233,7 +281,10 @@ impl<E: Environment> Changes<E> {
         let outcome = match kind.filter(is_change) {
             Some(kind) => {
                 let _unanswered = self.configure.register_change();
-                let encoded = EncodedChange { kind, request: request.change };
+                let sender = request.client.map_or(Sender::Member, |client| {
+                    Sender::from_fields(&client.user, client.auth_revision)
+                });
+                let encoded = EncodedChange { sender, kind, request: request.change };
                 to_wire(self.change_as_leader(&encoded, request.strict).await)
             }
             None => Outcome::Refusal(Refusal::Malformed.into()),
@@ -250,14 +301,12 @@ impl<E: Environment> Changes<E> {
         is_strict: bool,
     ) -> Result<(), MemberChangeError> {
         let checked = self.check(encoded, is_strict).await;
-        if !matches!(checked, Err(MemberChangeError::NotEnoughStarted)) {
-            return checked;
+        if matches!(checked, Err(MemberChangeError::NotEnoughStarted))
+            && self.has_passed_barrier().await
+        {
+            return self.check(encoded, is_strict).await;
         }
-        let time_limit = self.raft.election_timeout() + self.raft.barrier_time_max();
-        match E::timeout(time_limit, Box::pin(self.reads.barrier())).await {
-            Ok(Ok(())) => self.check(encoded, is_strict).await,
-            Ok(Err(_)) | Err(_) => checked,
-        }
+        checked
     }
 
     async fn check(
@@ -301,7 +350,7 @@ impl<E: Environment> Changes<E> {
     }
 }
 
-fn encode(change: MemberChange, rules: Reconfiguration) -> EncodedChange {
+fn encode(sender: Sender, change: MemberChange, rules: Reconfiguration) -> EncodedChange {
     let (kind, request) = match change {
         MemberChange::Add { id, peer_urls, is_learner } => {
             let learners_max = u32::try_from(rules.learners_max).unwrap_or(u32::MAX);
@@ -319,7 +368,7 @@ fn encode(change: MemberChange, rules: Reconfiguration) -> EncodedChange {
             (CommandKind::MemberPromote, MemberPromote { member_id: id.0 }.encode_to_vec())
         }
     };
-    EncodedChange { kind, request: request.into() }
+    EncodedChange { sender, kind, request: request.into() }
 }
 
 /// Encodes changes as one entry, for whose outcomes no request waits. Incarnation 0 marks the entry of a forced new
@@ -329,16 +378,11 @@ pub(crate) fn encode_entry(
     incarnation: Incarnation,
     changes: impl Iterator<Item = MemberChange>,
 ) -> Bytes {
-    let command = |EncodedChange { kind, request }| Command {
-        kind: kind.into(),
-        format_version: COMMAND_FORMAT_VERSION,
-        request,
-        ..Command::default()
-    };
+    let command = |change| encode(Sender::Member, change, UNCHECKED).to_command();
     let batch = Batch {
         origin: origin.0,
         incarnation: incarnation.0,
-        commands: changes.map(|change| command(encode(change, UNCHECKED))).collect(),
+        commands: changes.map(command).collect(),
         format_version: BATCH_FORMAT_VERSION,
         ..Batch::default()
     };
@@ -371,6 +415,7 @@ fn command_error_to_wire(error: CommandError) -> Refusal {
         CommandError::TooManyLearners => Refusal::TooManyLearners,
         CommandError::MemberNotLearner => Refusal::MemberNotLearner,
         CommandError::LastVoter => Refusal::LastVoter,
+        CommandError::Auth(_) => Refusal::AuthStateChanged,
         _ => Refusal::Malformed,
     }
 }
@@ -392,6 +437,7 @@ fn from_wire(reply: &peer::AdminReply) -> Attempt {
         Refusal::NoSpace => ProposeError::NoSpace.into(),
         // The change may have been applied, and a timeout is the error that leaves this open.
         Refusal::Unspecified | Refusal::Unknown => ProposeError::Timeout.into(),
+        Refusal::AuthStateChanged => applied(CommandError::Auth(AuthError::OldRevision)),
         Refusal::MemberNotFound => applied(CommandError::MemberNotFound),
         Refusal::MemberExists => applied(CommandError::MemberExists),
         Refusal::PeerUrlExists => applied(CommandError::PeerUrlExists),

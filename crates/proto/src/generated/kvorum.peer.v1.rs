@@ -1659,6 +1659,17 @@ pub struct AdminRequest {
     /// 0.3.0 refuse the request as malformed.
     #[prost(bool, tag = "4")]
     pub asks_to_lead: bool,
+    /// The client that asks for the change. Absent for a change that the member itself asks for, and before version 0.6.0.
+    #[prost(message, optional, tag = "5")]
+    pub client: ::core::option::Option<AdminClient>,
+}
+/// The client of a change of members, whose permission the leader checks again. The fields are those of a command.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AdminClient {
+    #[prost(string, tag = "1")]
+    pub user: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub auth_revision: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AdminReply {
@@ -1695,6 +1706,8 @@ pub mod admin_reply {
         NoSpace = 6,
         /// The outcome is unknown: the change may or may not take effect.
         Unknown = 7,
+        /// No effect: the auth state has changed, and does not allow the request's `client` this change.
+        AuthStateChanged = 8,
         /// The change was applied but had no effect, for one of the following reasons.
         MemberNotFound = 16,
         MemberExists = 17,
@@ -1719,6 +1732,7 @@ pub mod admin_reply {
                 Self::TooManyRequests => "TOO_MANY_REQUESTS",
                 Self::NoSpace => "NO_SPACE",
                 Self::Unknown => "UNKNOWN",
+                Self::AuthStateChanged => "AUTH_STATE_CHANGED",
                 Self::MemberNotFound => "MEMBER_NOT_FOUND",
                 Self::MemberExists => "MEMBER_EXISTS",
                 Self::PeerUrlExists => "PEER_URL_EXISTS",
@@ -1739,6 +1753,7 @@ pub mod admin_reply {
                 "TOO_MANY_REQUESTS" => Some(Self::TooManyRequests),
                 "NO_SPACE" => Some(Self::NoSpace),
                 "UNKNOWN" => Some(Self::Unknown),
+                "AUTH_STATE_CHANGED" => Some(Self::AuthStateChanged),
                 "MEMBER_NOT_FOUND" => Some(Self::MemberNotFound),
                 "MEMBER_EXISTS" => Some(Self::MemberExists),
                 "PEER_URL_EXISTS" => Some(Self::PeerUrlExists),

@@ -19,8 +19,8 @@ use crate::raft::adapters::{
 };
 use crate::raft::witness::Witness;
 use crate::raft::{
-    AuthChanges, Confirmations, LeadershipTracker, Progress, RaftMember, RestoreAttempt, RoundTrips,
-    SyncReports, WithdrawnReport,
+    AuthChanges, Confirmations, LeadershipTracker, Progress, RaftMember, RestoreAttempt,
+    RoundTrips, SyncReports, WithdrawnReport,
 };
 use crate::storage::Transfers;
 

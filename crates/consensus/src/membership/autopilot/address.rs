@@ -11,6 +11,7 @@ use kvorum_policy::membership::tls_switch::{self, Wait};
 use super::Pilot;
 use crate::environment::{Autopilot, Decision, Environment};
 use crate::membership::{MemberChange, Reconfiguration};
+use crate::writes::Sender;
 
 impl<E: Environment> Pilot<E> {
     pub(super) async fn keep_address_listed(self: Arc<Self>, autopilot: Autopilot) {
@@ -80,7 +81,7 @@ impl<E: Environment> Pilot<E> {
         let rules = Reconfiguration { strict: false, learners_max: 0 };
         let from = listed.join(",");
         let to = advertised.join(",");
-        match self.changes.change(change, rules).await {
+        match self.changes.change(Sender::Member, change, rules).await {
             Ok(_) => {
                 tracing::info!(
                     from,

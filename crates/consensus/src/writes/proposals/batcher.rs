@@ -106,13 +106,14 @@ impl Proposals {
     pub(crate) async fn propose_as_leader(
         &self,
         term: u64,
+        sender: Sender,
         kind: CommandKind,
         request: Bytes,
     ) -> Answer {
         let push =
             |queue: &mut Queue, request| queue.push_leaders(LeadersRequest { term, request });
         self.assert_allowed(kind, &request);
-        self.push_and_wait(Sender::Member, kind, request, push).await
+        self.push_and_wait(sender, kind, request, push).await
     }
 
     fn assert_allowed(&self, kind: CommandKind, request: &Bytes) {

@@ -50,7 +50,12 @@ pub enum Sender {
 impl Sender {
     /// The sender that an encoded command names.
     pub(super) fn of(command: &Command) -> Sender {
-        match (command.user.as_str(), command.auth_revision) {
+        Sender::from_fields(&command.user, command.auth_revision)
+    }
+
+    /// The sender with these [`fields`](Sender::fields).
+    pub(crate) fn from_fields(user: &str, auth_revision: u64) -> Sender {
+        match (user, auth_revision) {
             ("", 0) => Sender::Nobody,
             ("", OWN_REVISION) => Sender::Member,
             (name, auth_revision) => Sender::User { name: name.into(), auth_revision },
@@ -58,7 +63,7 @@ impl Sender {
     }
 
     /// The user's name, empty for none, and the auth revision.
-    pub(super) fn fields(&self) -> (&str, u64) {
+    pub(crate) fn fields(&self) -> (&str, u64) {
         match self {
             Sender::Nobody => ("", 0),
             Sender::Member => ("", OWN_REVISION),
