@@ -45,6 +45,13 @@ impl Default for AuthState {
     }
 }
 
+/// Tells the auth states of one cluster apart. The auth revision alone does not, because enabling authentication does not raise it.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct AuthVersion {
+    revision: u64,
+    is_enabled: bool,
+}
+
 /// The user that a request comes from, and the auth revision under which the request was admitted.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Claim<'a> {
@@ -124,6 +131,11 @@ impl AuthState {
     /// The auth revision, which every change of users, roles and permissions raises.
     pub fn revision(&self) -> u64 {
         self.revision
+    }
+
+    /// A value that differs after any change of what users may do.
+    pub fn version(&self) -> AuthVersion {
+        AuthVersion { revision: self.revision, is_enabled: self.is_enabled }
     }
 
     /// The key that signs tokens. `None` until the first token is needed.

@@ -83,6 +83,8 @@ pub(super) enum Proof {
     Token { since: u64 },
     /// A JWT made at this auth revision.
     Jwt { revision: u64 },
+    /// Such a JWT, for a call that it has been accepted for.
+    AdmittedJwt { revision: u64 },
     /// The common name of a certificate. As in etcd, the user need not exist.
     Certificate,
     /// The URI of a certificate.
@@ -100,41 +102,43 @@ impl Identity {
         &self.name
     }
 
-    /// Returns an error if the user has a new password since the token was made, or is gone.
+    /// Returns an error if the proof has ended. This is the only check of a proof, whatever access the request needs.
     pub(crate) fn check(&self, auth_state: &AuthState) -> Result<(), Refusal> {
-        let exists = || auth_state.user(&self.name).is_some();
+        let user = || auth_state.user(&self.name);
         match self.proof {
-            Proof::Token { since } => {
-                let is_valid =
-                    auth_state.user(&self.name).is_some_and(|user| user.since() == since);
-                if is_valid { Ok(()) } else { Err(Refusal::OwnToken) }
+            Proof::Token { since } if user().is_none_or(|user| user.since() != since) => {
+                Err(Refusal::OwnToken)
+            }
+            Proof::Jwt { revision } if revision < auth_state.revision() => Err(Refusal::OldJwt),
+            Proof::AdmittedJwt { revision } => {
+                let claim = Claim { user: &self.name, revision };
+                auth_state.check_account(claim).map_err(|_| Refusal::OwnToken)
             }
             // Every workload of the issuer has such an identity. One without a user must not even grant leases.
-            Proof::Uri if !exists() => Err(Refusal::UnknownUriUser(self.name.clone())),
-            Proof::ExternalJwt if !exists() => Err(Refusal::UnknownTokenUser(self.name.clone())),
-            Proof::Jwt { .. } | Proof::Certificate | Proof::Uri | Proof::ExternalJwt => Ok(()),
+            Proof::Uri if user().is_none() => Err(Refusal::UnknownUriUser(self.name.clone())),
+            Proof::ExternalJwt if user().is_none() => {
+                Err(Refusal::UnknownTokenUser(self.name.clone()))
+            }
+            Proof::Token { .. }
+            | Proof::Jwt { .. }
+            | Proof::Certificate
+            | Proof::Uri
+            | Proof::ExternalJwt => Ok(()),
         }
     }
 
-    /// The user of a request that this auth state has permitted and that is still running, such as a stream. A new password or the end of
-    /// the account ends it, and the age of its token does not.
-    pub(crate) fn admitted(&self, auth_state: &AuthState) -> Identity {
-        let proof = match (self.proof, auth_state.user(&self.name)) {
-            (Proof::Jwt { .. }, Some(user)) => Proof::Token { since: user.since() },
-            (proof, _) => proof,
-        };
-        Identity { name: self.name.clone(), proof }
+    /// The user of a call that has been admitted. A new password or the end of the account ends the call. Other changes do not,
+    /// although they end a JWT for new calls.
+    pub(super) fn admitted(self) -> Identity {
+        match self.proof {
+            Proof::Jwt { revision } => Identity { proof: Proof::AdmittedJwt { revision }, ..self },
+            _ => self,
+        }
     }
 
-    /// The user with the auth revision of its requests: that of the auth state, or for a JWT the one in the token.
+    /// The user, for a check under this auth state.
     pub(crate) fn claim(&self, auth_state: &AuthState) -> Claim<'_> {
-        let revision = match self.proof {
-            Proof::Jwt { revision } => revision,
-            Proof::Token { .. } | Proof::Certificate | Proof::Uri | Proof::ExternalJwt => {
-                auth_state.revision()
-            }
-        };
-        Claim { user: &self.name, revision }
+        Claim { user: &self.name, revision: auth_state.revision() }
     }
 }
 
@@ -146,6 +150,9 @@ pub(crate) enum Refusal {
     /// clients log in again.
     #[error("the token is not valid")]
     OwnToken,
+    /// A JWT of kvorum's own from before the last change of users, roles or permissions. That is routine too.
+    #[error("users, roles or permissions have changed since the token was made")]
+    OldJwt,
     #[error(transparent)]
     ExternalToken(#[from] TokenFault),
     #[error("the token names the user {:?}, who does not exist", printable::cut(.0))]
@@ -163,9 +170,10 @@ impl Refusal {
         match self {
             Refusal::ExternalToken(fault) => format!("token {:?}", discriminant(fault)),
             Refusal::Uri(error) => format!("certificate {:?}", discriminant(error)),
-            Refusal::OwnToken | Refusal::UnknownTokenUser(_) | Refusal::UnknownUriUser(_) => {
-                self.to_string()
-            }
+            Refusal::OwnToken
+            | Refusal::OldJwt
+            | Refusal::UnknownTokenUser(_)
+            | Refusal::UnknownUriUser(_) => self.to_string(),
         }
     }
 
@@ -175,6 +183,7 @@ impl Refusal {
             Refusal::OwnToken | Refusal::ExternalToken(_) | Refusal::UnknownTokenUser(_) => {
                 EtcdError::InvalidAuthToken
             }
+            Refusal::OldJwt => EtcdError::AuthOldRevision,
             Refusal::Uri(_) | Refusal::UnknownUriUser(_) => EtcdError::UserEmpty,
         }
     }

@@ -13,7 +13,7 @@
 //! | JWT | until it expires, or users, roles or permissions change |
 //! | JWT of another issuer | until it expires, its key is removed, or its user is deleted |
 //! | certificate, by common name or by URI | as long as the connection, with `--client-cert-auth`; a token in the request counts more |
-//! | a password in the request | for that request, if disaster recovery needs its method |
+//! | a password in the request | for that request, if the diagnosis of an outage needs its method |
 
 mod external;
 mod identity;
@@ -116,7 +116,18 @@ impl Authenticator {
     ) -> Result<Option<Identity>, Refusal> {
         let Some(identity) = self.find(credentials, auth_state)? else { return Ok(None) };
         identity.check(auth_state)?;
-        Ok(Some(identity))
+        Ok(Some(identity.admitted()))
+    }
+
+    /// Like [`Authenticator::identify`], for a further request of a stream that has been admitted.
+    pub(crate) fn identify_again(
+        &self,
+        credentials: &Credentials,
+        auth_state: &AuthState,
+    ) -> Result<Option<Identity>, Refusal> {
+        let identity = self.find(credentials, auth_state)?.map(Identity::admitted);
+        identity.as_ref().map(|identity| identity.check(auth_state)).transpose()?;
+        Ok(identity)
     }
 
     /// The user that a client's certificate names, unless the client has sent a token.

@@ -16,7 +16,7 @@ use crate::limits::memory::{MemoryError, Shortage};
 impl From<Refusal> for CallError {
     fn from(refusal: Refusal) -> CallError {
         match refusal {
-            Refusal::OwnToken => EtcdError::InvalidAuthToken.into(),
+            Refusal::OwnToken | Refusal::OldJwt => refusal.for_client().into(),
             refusal => CallError::Unidentified(Box::new(refusal)),
         }
     }

@@ -153,6 +153,12 @@ pub(crate) enum CallError {
     /// Users or roles have changed, and a watcher's user is known only to the etcd that the cluster has taken over from.
     #[error("etcdserver: users or roles have changed, watch again")]
     AuthStateChanged,
+    /// A snapshot or a hash was asked of a member that has users, and no quorum to confirm them.
+    #[error(
+        "etcdserver: no quorum confirms that this member's users and roles are up to date: ask another member, or stop \
+         this one and save its data with `kvorum snapshot salvage`"
+    )]
+    AuthStateUnconfirmed,
     /// An order of `kvorum migrate back` was not carried out.
     #[error(transparent)]
     Migration(#[from] Refusal),
@@ -310,6 +316,7 @@ impl CallError {
             | CallError::Joining
             | CallError::ObserverCutOff
             | CallError::AuthStateChanged
+            | CallError::AuthStateUnconfirmed
             | CallError::Unmended(_) => Code::Unavailable,
             CallError::DataLoss(_) => Code::DataLoss,
             CallError::Upstream { code, .. } => *code,

@@ -1,11 +1,9 @@
 //! A call whose request message has arrived, as its handler gets it.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use http::HeaderMap;
-use kvorum_consensus::Freshness;
 use prost::Message;
 
 use super::reads::Reads;
@@ -26,8 +24,6 @@ pub(crate) struct Call<'a> {
     pub(crate) encoded: Bytes,
     /// The proof that the request was checked.
     pub(crate) permit: Permit,
-    /// Set if the response must say that it may be stale.
-    pub(crate) may_be_stale: &'a AtomicBool,
 }
 
 impl<'a> Call<'a> {
@@ -54,12 +50,10 @@ impl<'a> Call<'a> {
         Ok(request)
     }
 
-    /// Takes a read barrier for a snapshot or a hash. Without a quorum, marks the response as possibly stale instead.
-    pub(crate) async fn admit_recovery_read(&self) -> Result<(), CallError> {
-        if self.context.admit_recovery_read().await? == Freshness::MayBeStale {
-            self.may_be_stale.store(true, Ordering::Relaxed);
-        }
-        Ok(())
+    /// Waits until this member's state may be read, and confirms the permit under the auth state that it has then.
+    pub(crate) async fn admit_read(&self, is_serializable: bool) -> Result<(), CallError> {
+        self.context.admit_read(is_serializable).await?;
+        self.permit.confirm(self.context)
     }
 
     /// Decodes the request.

@@ -32,6 +32,9 @@ use crate::api::relay::{Upstream, UpstreamSlot, revision_request};
 /// The time for which a call waits in a pause for the etcd's users. After it, those of this cluster apply.
 const PAUSE_WAIT_MAX: Duration = Duration::from_secs(1);
 
+/// The time for which a call waits for the etcd's newest users. After it, the last ones that were read apply.
+const REFRESH_WAIT_MAX: Duration = Duration::from_secs(2);
+
 /// A call that changes nothing, and that the etcd refuses if the caller lacks a permission.
 enum Probe {
     Nothing,
@@ -124,7 +127,7 @@ impl Context {
         self.authenticator.certified_user(credentials).ok().flatten()
     }
 
-    /// Checks a caller that is known by its certificate. A denial is confirmed with a fresh auth state.
+    /// Checks a caller that is known by its certificate. A denial, and any administrative request, is checked with a fresh auth state.
     async fn check_certified(
         &self,
         upstream: &Upstream,
@@ -140,11 +143,13 @@ impl Context {
             false => Ok(()),
         };
         let auth_state = upstream.auth_state().expect("the caller has read it");
-        let Err(denied) = check(&auth_state) else { return Ok(()) };
-        if self.phase().is_paused {
-            return Err(denied);
+        let checked = check(&auth_state);
+        if self.phase().is_paused || (checked.is_ok() && !access.is_administrative()) {
+            return checked;
         }
-        upstream.refresh_auth_state().await.map_or(Err(denied), |auth_state| check(&auth_state))
+        // An operator must be able to examine the cluster, and to take over, while the etcd is down.
+        let refreshed = timeout(REFRESH_WAIT_MAX, upstream.refresh_auth_state()).await;
+        refreshed.ok().and_then(Result::ok).map_or(checked, |auth_state| check(&auth_state))
     }
 }
 

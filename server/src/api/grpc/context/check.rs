@@ -1,17 +1,12 @@
 //! The check of requests against the auth state that this member has applied.
 
-use std::time::Duration;
-
 use bytes::Bytes;
-use tokio::time::timeout;
+use kvorum_auth::{AuthError, KeyAccess};
 
 use super::permit::{Checker, Permit, Requester};
 use super::shared::Context;
 use crate::api::auth::{Identity, Password};
 use crate::api::errors::CallError;
-
-/// The time for which a member with a leader tries to learn of a changed password.
-const PASSWORD_BARRIER_TIME_MAX: Duration = Duration::from_millis(500);
 
 impl Context {
     pub(super) fn checker(&self) -> Checker<'_> {
@@ -50,16 +45,13 @@ impl Requester {
         self.check_here(context, request)
     }
 
-    /// Checks a request that carries a password. Without a quorum, this member's own state decides.
+    /// Checks a request that carries a password.
     pub(crate) async fn check_password(
         &self,
         context: &Context,
         password: &Password,
         request: &Bytes,
     ) -> Result<Permit, CallError> {
-        if context.leader().is_some() {
-            drop(timeout(PASSWORD_BARRIER_TIME_MAX, context.read_barrier()).await);
-        }
         context.checker().check_password(self, password, request).await
     }
 
@@ -105,5 +97,16 @@ impl Permit {
     /// is then not older than the view.
     pub(crate) fn confirm(&self, context: &Context) -> Result<(), CallError> {
         context.checker().confirm(self)
+    }
+
+    /// Checks keys that the request does not name, under the newest auth state that is applied here.
+    pub(crate) fn check_keys(
+        &self,
+        context: &Context,
+        check: impl FnOnce(KeyAccess<'_>) -> Result<(), AuthError>,
+    ) -> Result<(), CallError> {
+        let Some((user, ..)) = self.admitted() else { return Ok(()) };
+        let auth_state = context.reader().auth().state();
+        Ok(check(auth_state.key_access(user.claim(&auth_state))?)?)
     }
 }

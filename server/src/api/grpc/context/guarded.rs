@@ -50,6 +50,12 @@ impl Context {
             None => None,
         };
         let mut permit = permit.for_changes(self)?;
+        // The apply refuses a write of keys after any change of the auth state. Other commands get that check only from cluster
+        // version 5 on, so theirs is repeated as late as possible.
+        use CommandKind::{DeleteRange, LeaseRevoke, Put, Txn};
+        if !matches!(kind, Put | DeleteRange | Txn | LeaseRevoke) {
+            permit.confirm(self)?;
+        }
         let bytes = request.len().saturating_add(REQUEST_OVERHEAD_BYTES);
         if bytes > self.config.clients.limits.max_request_bytes {
             return Err(EtcdError::RequestTooLarge.into());
@@ -130,6 +136,12 @@ impl Context {
             return Ok(ttl);
         }
         let permit = permit.for_changes(self)?;
+        // A renewal does not go through the log, so it is checked like a serializable read. Without users it does not wait for a
+        // member that catches up, because the lease could expire meanwhile.
+        if !self.is_open() {
+            self.admit_read(true).await?;
+            permit.confirm(self)?;
+        }
         Ok(self.count_renewal(self.member.keep_alive(&permit, id).await?))
     }
 

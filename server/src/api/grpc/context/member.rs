@@ -195,11 +195,11 @@ impl GuardedMember {
 
     pub(crate) async fn change_members(
         &self,
-        _: &Permit,
+        permit: &Permit,
         change: MemberChange,
         policy: Reconfiguration,
     ) -> Result<Vec<Member>, MemberChangeError> {
-        self.0.change_members(change, policy).await
+        self.0.change_members_for(permit.sender(), change, policy).await
     }
 }
 

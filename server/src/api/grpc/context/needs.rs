@@ -80,6 +80,11 @@ pub(crate) enum Keys {
 }
 
 impl Access {
+    /// True if some requests need the role `root` or a privilege.
+    pub(crate) const fn is_administrative(self) -> bool {
+        !matches!(self, Access::Open | Access::AnyUser | Access::Keys(_))
+    }
+
     /// True if the check's result can change under the same auth state, because it depends on the keys attached to leases.
     pub(super) fn depends_on_leases(self) -> bool {
         matches!(

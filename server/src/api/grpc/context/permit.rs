@@ -63,6 +63,8 @@ pub(crate) struct Requester {
     access: Access,
     credentials: Credentials,
     address: Option<IpAddr>,
+    /// True once a request of this stream was permitted for a user.
+    is_admitted: bool,
 }
 
 impl Requester {
@@ -74,7 +76,12 @@ impl Requester {
         caller: &Caller,
     ) -> Requester {
         let credentials = Credentials::of(headers, caller);
-        Requester { method, access, credentials, address: caller.address }
+        Requester { method, access, credentials, address: caller.address, is_admitted: false }
+    }
+
+    /// Records that a request of this stream has got `permit`. The stream then outlives changes that take nothing from its user.
+    pub(crate) fn record_permit(&mut self, permit: &Permit) {
+        self.is_admitted |= matches!(permit.0, State::Checked(_));
     }
 
     pub(super) fn origin(&self) -> Origin<'_> {
@@ -124,8 +131,22 @@ impl Checker<'_> {
         let user = match requester.access {
             // etcd does not even look at the token.
             Access::Open => None,
+            _ if requester.is_admitted => {
+                self.authenticator.identify_again(&requester.credentials, &auth_state)?
+            }
             _ => self.authenticator.identify(&requester.credentials, &auth_state)?,
         };
+        self.check_user(requester, user, request, auth_state)
+    }
+
+    /// Checks that a user, whose proof is valid under `auth_state`, may send a request.
+    fn check_user(
+        self,
+        requester: &Requester,
+        user: Option<Identity>,
+        request: &Bytes,
+        auth_state: Arc<AuthState>,
+    ) -> Result<Permit, CallError> {
         requester.access.check(user.as_ref(), &auth_state, request, || self.reader.leases())?;
         let requester = requester.clone();
         let request = request.clone();
@@ -145,14 +166,7 @@ impl Checker<'_> {
         }
         let user = self.authenticator.verify(requester.address, password, &auth_state).await;
         let user = user.ok_or(EtcdError::AuthFailed)?;
-        requester.access.check(Some(&user), &auth_state, request, || self.reader.leases())?;
-        let checked = Checked {
-            requester: requester.clone(),
-            request: request.clone(),
-            user: Some(user),
-            auth_state,
-        };
-        Ok(Permit(State::Checked(Arc::new(checked))))
+        self.check_user(requester, Some(user), request, auth_state)
     }
 
     /// Rechecks a request of `user` that was permitted and is still running, such as a stream. The expiry of the user's
@@ -187,16 +201,24 @@ impl Checker<'_> {
                 if is_same && !checked.requester.access.depends_on_leases() {
                     return Ok(());
                 }
-                let user = checked.user.as_ref().map(|user| user.admitted(&checked.auth_state));
-                self.check_again(&checked.requester, user.as_ref(), &checked.request)
+                self.check_again(&checked.requester, checked.user.as_ref(), &checked.request)
             }
         }
     }
 
-    /// Checks the request of a permit as a new one, after the auth state has changed.
+    /// Checks the request of a permit again after the auth state has changed, and returns a permit under the new one.
     pub(super) fn renew(self, permit: &Permit) -> Result<Permit, CallError> {
         match &permit.0 {
-            State::Checked(checked) => self.check(&checked.requester, &checked.request),
+            State::Checked(checked) => {
+                let Checked { requester, request, user, .. } = &**checked;
+                // Read first: if the auth state changes during the check, the command is refused as old once more.
+                let auth_state = self.reader.auth().state();
+                self.check_again(requester, user.as_ref(), request)?;
+                let requester = requester.clone();
+                let request = request.clone();
+                let renewed = Checked { requester, request, user: user.clone(), auth_state };
+                Ok(Permit(State::Checked(Arc::new(renewed))))
+            }
             State::Relayed(relayed) => self.check(&relayed.0, &relayed.1),
             State::Open | State::Member => Ok(permit.clone()),
         }
@@ -234,17 +256,6 @@ impl Permit {
         matches!(self.0, State::Open)
     }
 
-    /// Returns an error unless the user may read each of these keys.
-    pub(crate) fn check_reads<'a>(
-        &self,
-        mut keys: impl Iterator<Item = &'a [u8]>,
-    ) -> Result<(), CallError> {
-        let State::Checked(checked) = &self.0 else { return Ok(()) };
-        let Some(user) = &checked.user else { return Err(EtcdError::UserEmpty.into()) };
-        let key_access = checked.auth_state.key_access(user.claim(&checked.auth_state))?;
-        Ok(keys.try_for_each(|key| key_access.check_read(key, &[]))?)
-    }
-
     /// The user that sent the request, and the auth state that allows it. `None` if no user was required.
     pub(crate) fn user(&self) -> Option<(Name, Arc<AuthState>)> {
         let State::Checked(checked) = &self.0 else { return None };
@@ -254,12 +265,7 @@ impl Permit {
     /// The user as it was admitted, its request, and the auth state that allows it. `None` if no user was required.
     pub(crate) fn admitted(&self) -> Option<(Identity, Bytes, Arc<AuthState>)> {
         let State::Checked(checked) = &self.0 else { return None };
-        let user = checked.user.as_ref()?;
-        Some((
-            user.admitted(&checked.auth_state),
-            checked.request.clone(),
-            checked.auth_state.clone(),
-        ))
+        Some((checked.user.clone()?, checked.request.clone(), checked.auth_state.clone()))
     }
 
     /// The sender of the commands that the request leads to.
@@ -272,7 +278,7 @@ impl Permit {
                 None => Sender::Nobody,
                 Some(user) => Sender::User {
                     name: user.name().clone(),
-                    auth_revision: user.claim(&checked.auth_state).revision,
+                    auth_revision: checked.auth_state.revision(),
                 },
             },
         }

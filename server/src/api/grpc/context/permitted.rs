@@ -1,8 +1,10 @@
 //! A context together with a permit, for handlers that do several things for one request.
 
+use std::future::pending;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kvorum_auth::{AuthError, KeyAccess};
 use kvorum_machine::{PartialReply, Reply};
 use kvorum_mvcc::View;
 use kvorum_proto::entry::CommandKind;
@@ -32,6 +34,33 @@ impl Permitted {
     /// Returns an error if the request would not be permitted any more.
     pub(crate) fn confirm(&self) -> Result<(), CallError> {
         self.permit.confirm(&self.context)
+    }
+
+    /// Waits until the request is not permitted any more, and returns the reason. `check` covers keys that the request does not name.
+    ///
+    /// The user of a request that an etcd has permitted is not known here. So after the take-over, any change of users ends it.
+    pub(crate) async fn revoked(
+        &self,
+        check: impl Fn(KeyAccess<'_>) -> Result<(), AuthError>,
+    ) -> CallError {
+        let Permitted { context, permit, .. } = self;
+        let mut changes = context.auth_state_changed.clone();
+        let mut replayed_version = context.reader().auth().state().version();
+        loop {
+            changes.mark_unchanged();
+            if let Err(denied) = self.confirm().and_then(|()| permit.check_keys(context, &check)) {
+                return denied;
+            }
+            let auth_state = context.reader().auth().state();
+            if !permit.is_relayed() || context.phase().is_replaying {
+                replayed_version = auth_state.version();
+            } else if auth_state.is_enabled() && auth_state.version() != replayed_version {
+                return CallError::AuthStateChanged;
+            }
+            if changes.changed().await.is_err() {
+                return pending().await;
+            }
+        }
     }
 
     /// Makes a write for a lock or an election, when it is its client's turn: a transaction, a delete, or the grant or

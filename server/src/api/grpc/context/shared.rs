@@ -147,6 +147,11 @@ impl Context {
         }
     }
 
+    /// True for a joining member that has not applied its own addition yet. Its state is empty, or older than the member itself.
+    pub(crate) fn is_unlisted(&self) -> bool {
+        self.is_learner() && self.known(self.member_id).is_none()
+    }
+
     /// True if this member is an observer, or is about to become one.
     pub(crate) fn is_observer(&self) -> bool {
         let own = self.known(self.member_id);
@@ -220,8 +225,10 @@ impl Context {
         Ok(done?)
     }
 
-    /// Returns once this member's keys may be read. A serializable read waits only on a restarted member that has not
-    /// caught up yet. A linearizable one also waits for the etcd that the cluster follows.
+    /// Returns once this member's keys may be read. A linearizable read also waits for the etcd that the cluster follows.
+    ///
+    /// A serializable read waits only if this member knows that its auth state may be old: it has not caught up since its start, or
+    /// its log has a change of users that is not applied.
     pub(crate) async fn admit_read(&self, is_serializable: bool) -> Result<(), CallError> {
         if !is_serializable {
             self.read_barrier().await?;
@@ -230,10 +237,13 @@ impl Context {
             }
             return Ok(());
         }
-        if self.member.has_caught_up() {
-            return Ok(());
+        if !self.member.has_caught_up() {
+            Box::pin(self.member.caught_up()).await?;
         }
-        Ok(Box::pin(self.member.caught_up()).await?)
+        if self.member.0.has_unapplied_auth_change() {
+            Box::pin(self.read_barrier()).await?;
+        }
+        Ok(())
     }
 
     /// Fills in the header fields that the state machine does not know.

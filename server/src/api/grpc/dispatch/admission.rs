@@ -14,13 +14,19 @@ use super::method::Method;
 use crate::api::audit::Audited;
 use crate::api::auth::{Credentials, Password};
 use crate::api::errors::{CallError, MessageError};
-use crate::api::grpc::context::{Access, Context, Keys, Permit, Relayed, Requester};
+use crate::api::grpc::context::{Access, Barrier, Context, Keys, Permit, Relayed, Requester};
 use crate::api::grpc::wire::decode::decode;
 use crate::limits::alerts::Limit;
 use crate::net::caller::Caller;
 
 /// The method under which the audit log has every check of a password.
 const AUTHENTICATE: &str = "/etcdserverpb.Auth/Authenticate";
+
+/// The read barrier before a request is checked, if it takes one.
+pub(super) fn barrier_of(method: &Method, headers: &HeaderMap) -> Option<Barrier> {
+    let has_password = || method.takes_password && Password::of(headers).is_some();
+    method.barrier.or_else(|| has_password().then_some(Barrier::Diagnosis))
+}
 
 /// Checks that the client may send a request, while authentication is on.
 pub(super) async fn admit(

@@ -5,7 +5,7 @@ use futures_util::future::BoxFuture;
 
 use crate::api::errors::CallError;
 use crate::api::grpc::call::Call;
-use crate::api::grpc::context::{Access, Relayed};
+use crate::api::grpc::context::{Access, Barrier, Relayed};
 use crate::api::grpc::services::{kv, lease};
 use crate::api::grpc::wire::reply::{Answered, Messages};
 
@@ -15,6 +15,8 @@ pub(crate) struct Method {
     pub(crate) path: &'static str,
     /// The access that its requests need.
     pub(crate) access: Access,
+    /// The read barrier before its permission is checked. None if the handler or the log orders its requests.
+    pub(super) barrier: Option<Barrier>,
     /// True if a learner answers it too. KV/Range decides for itself: a learner answers serializable reads.
     pub(super) serves_learner: bool,
     /// True if a learner answers it from the cluster's data. A joining member lets it wait until it has that data.
@@ -22,8 +24,8 @@ pub(crate) struct Method {
     /// True if it changes nothing and its response may be long, so that the response is refused when memory is short.
     /// Reads of keys and leases ask for memory before they read.
     pub(super) is_listing: bool,
-    /// True if disaster recovery needs it, and it changes nothing. A user may then send its password in place of a token,
-    /// which it cannot get without a quorum.
+    /// True if `kvorumctl` needs it to diagnose an outage. A user may then send its password in place of a token, which it
+    /// cannot get without a quorum.
     pub(super) takes_password: bool,
     /// The routing of its requests while the cluster replays an etcd.
     pub(super) relayed: Relayed,

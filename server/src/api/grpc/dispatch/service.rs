@@ -236,7 +236,7 @@ pub(super) struct IncomingCall<'a> {
     counted: &'a CountedMethod,
     pub(super) headers: &'a HeaderMap,
     pub(super) caller: &'a Caller,
-    /// Set by a handler that had to answer without a quorum.
+    /// Set for a snapshot or a hash that is made without a quorum.
     may_be_stale: &'a AtomicBool,
 }
 
@@ -378,6 +378,11 @@ impl<'a> IncomingCall<'a> {
         audited: &Audited,
     ) -> Result<Call<'a>, CallError> {
         let IncomingCall { context, method, headers, caller, may_be_stale, .. } = *self;
+        if let Some(barrier) = admission::barrier_of(method, headers) {
+            // A learner, or a member without the leader that the client requires, refuses without waiting.
+            context.admit(headers, method.serves_learner)?;
+            may_be_stale.store(Box::pin(context.pass(barrier)).await?, Ordering::Relaxed);
+        }
         let permit = match Permit::while_open(context) {
             Some(permit) => permit,
             // Boxed, to keep the tasks small where authentication is off.
@@ -385,7 +390,7 @@ impl<'a> IncomingCall<'a> {
         };
         audited.permitted(|| permit.user());
         let serves_learner = method.serves_learner;
-        Ok(Call { context, serves_learner, headers, caller, encoded, permit, may_be_stale })
+        Ok(Call { context, serves_learner, headers, caller, encoded, permit })
     }
 }
 

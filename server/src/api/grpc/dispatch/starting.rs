@@ -35,15 +35,10 @@ pub(super) fn must_wait(context: &Context, headers: &HeaderMap, method: &Method)
         return requires_leader(headers) && election_time_left(context).is_some();
     }
     let is_too_early = match method.serves_learner {
-        true => method.needs_data && is_unlisted(context),
-        false => is_unlisted(context) || is_joining_member(context),
+        true => method.needs_data && context.is_unlisted(),
+        false => context.is_unlisted() || is_joining_member(context),
     };
     requires_leader(headers) || is_too_early
-}
-
-/// True for a joining member that has not applied its own addition yet. Its state is empty, or older than the member itself.
-fn is_unlisted(context: &Context) -> bool {
-    context.is_learner() && context.known(context.member_id).is_none()
 }
 
 /// True for a member with autopilot that has no vote. A replacement is listed as a voter before its vote counts.

@@ -4,6 +4,9 @@
 //! The second column is the access that a method needs. `Privileged(Backup)` admits the role `root` and every role with that
 //! privilege. `docs/operate/privileges.md` has the same facts for operators, and a scenario compares that page with a running member.
 //!
+//! A method that needs the role `root` or a privilege takes a read barrier before it is checked, and so needs a quorum. `.after(..)`
+//! names another kind of barrier (`context/barriers.rs`).
+//!
 //! Server reflection is not in it: tonic answers that, and it tells nothing about keys.
 
 use futures_util::FutureExt;
@@ -13,6 +16,9 @@ use super::method::{Handler, Method, ResponseStreamHandler, Unary, UnaryHandler}
 use crate::api::errors::MethodError;
 use crate::api::grpc::context::Access::{
     self, Alarm, AnyUser, Open, Privileged, Root, RootOrOwnRole, RootOrSelf,
+};
+use crate::api::grpc::context::Barrier::{
+    self, Diagnosis, Maintenance, Recovery, Required, UnlessOpen,
 };
 use crate::api::grpc::context::Keys;
 use crate::api::grpc::context::Relayed::{
@@ -36,7 +42,7 @@ pub(crate) static METHODS: &[Method] = &[
     method("/etcdserverpb.KV/Txn", Access::Keys(Keys::Txn), Handler::Unary(Unary::Txn)).relayed(Write),
     method("/etcdserverpb.KV/DeleteRange", Access::Keys(Keys::DeleteRange), Handler::Unary(Unary::DeleteRange)).relayed(Write),
     response_stream("/etcdserverpb.KV/RangeStream", Access::Keys(Keys::Range), |call| range_stream::range_stream(call).boxed()),
-    method("/etcdserverpb.KV/Compact", Privileged(Maintain), Handler::Unary(Unary::Compact)).relayed(Write),
+    method("/etcdserverpb.KV/Compact", Privileged(Maintain), Handler::Unary(Unary::Compact)).after(UnlessOpen).relayed(Write),
 
     method("/etcdserverpb.Watch/Watch", Access::Keys(Keys::Watch), Handler::Watch),
 
@@ -63,12 +69,12 @@ pub(crate) static METHODS: &[Method] = &[
 
     unary(STATUS, AnyUser, |call| maintenance::status(call).boxed()).for_learners_with_data().with_password(),
     unary("/etcdserverpb.Maintenance/Alarm", Alarm, |call| maintenance::alarm(call).boxed()),
-    unary("/etcdserverpb.Maintenance/Defragment", Privileged(Maintain), |call| maintenance::defragment(call).boxed()),
-    unary("/etcdserverpb.Maintenance/Hash", Root, |call| maintenance::hash(call).boxed()),
-    unary("/etcdserverpb.Maintenance/HashKV", Root, |call| maintenance::hash_kv(call).boxed()),
-    response_stream("/etcdserverpb.Maintenance/Snapshot", Privileged(Backup), |call| snapshot::snapshot(call).boxed()).for_learners_with_data().with_password(),
-    unary("/etcdserverpb.Maintenance/MoveLeader", Privileged(Maintain), |call| maintenance::move_leader(call).boxed()),
-    unary("/etcdserverpb.Maintenance/Downgrade", Root, |call| downgrade::downgrade(call).boxed()),
+    unary("/etcdserverpb.Maintenance/Defragment", Privileged(Maintain), |call| maintenance::defragment(call).boxed()).after(Maintenance),
+    unary("/etcdserverpb.Maintenance/Hash", Root, |call| maintenance::hash(call).boxed()).after(Recovery),
+    unary("/etcdserverpb.Maintenance/HashKV", Root, |call| maintenance::hash_kv(call).boxed()).after(Recovery),
+    response_stream("/etcdserverpb.Maintenance/Snapshot", Privileged(Backup), |call| snapshot::snapshot(call).boxed()).after(Recovery).for_learners_with_data(),
+    unary("/etcdserverpb.Maintenance/MoveLeader", Privileged(Maintain), |call| maintenance::move_leader(call).boxed()).after(Maintenance),
+    unary("/etcdserverpb.Maintenance/Downgrade", Root, |call| downgrade::downgrade(call).boxed()).after(UnlessOpen),
 
     unary("/etcdserverpb.Auth/AuthEnable", Root, |call| auth::enable(call).boxed()).relayed(Write),
     unary("/etcdserverpb.Auth/AuthDisable", Root, |call| auth::disable(call).boxed()).relayed(Write),
@@ -103,27 +109,27 @@ pub(crate) static METHODS: &[Method] = &[
 
     unary("/kvorum.admin.v1.Privileges/Grant", Root, |call| privileges::grant(call).boxed()).relayed(RefusedWrite),
     unary("/kvorum.admin.v1.Privileges/Revoke", Root, |call| privileges::revoke(call).boxed()).relayed(RefusedWrite),
-    unary("/kvorum.admin.v1.Privileges/List", AnyUser, |call| privileges::list(call).boxed()).listing().relayed(RefusedRead),
+    unary("/kvorum.admin.v1.Privileges/List", AnyUser, |call| privileges::list(call).boxed()).after(Required).listing().relayed(RefusedRead),
 
-    unary("/kvorum.admin.v1.Doctor/Diagnose", Privileged(Monitor), |call| doctor::diagnose(call).boxed()).for_learners().with_password().listing(),
-    unary("/kvorum.admin.v1.Doctor/Activity", Privileged(Monitor), |call| doctor::activity(call).boxed()).for_learners().listing(),
-    unary(VIEW, Privileged(Monitor), |call| doctor::view(call).boxed()).for_learners().with_password().listing(),
-    unary("/kvorum.admin.v1.Examination/Details", Privileged(Monitor), |call| doctor::details(call).boxed()).for_learners().with_password().listing(),
+    unary("/kvorum.admin.v1.Doctor/Diagnose", Privileged(Monitor), |call| doctor::diagnose(call).boxed()).after(Diagnosis).for_learners().with_password().listing(),
+    unary("/kvorum.admin.v1.Doctor/Activity", Privileged(Monitor), |call| doctor::activity(call).boxed()).after(Diagnosis).for_learners().listing(),
+    unary(VIEW, Privileged(Monitor), |call| doctor::view(call).boxed()).after(Diagnosis).for_learners().with_password().listing(),
+    unary("/kvorum.admin.v1.Examination/Details", Privileged(Monitor), |call| doctor::details(call).boxed()).after(Diagnosis).for_learners().with_password().listing(),
 
-    unary("/kvorum.admin.v1.Heap/Stats", Privileged(Monitor), |call| heap::stats(call).boxed()).for_learners().listing(),
-    unary("/kvorum.admin.v1.Heap/GetPolicy", Privileged(Monitor), |call| heap::get_policy(call).boxed()).for_learners(),
-    unary("/kvorum.admin.v1.Heap/SetPolicy", Root, |call| heap::set_policy(call).boxed()).for_learners(),
-    unary("/kvorum.admin.v1.Heap/Set", Root, |call| heap::set(call).boxed()).for_learners(),
-    unary("/kvorum.admin.v1.Heap/Purge", Root, |call| heap::purge(call).boxed()).for_learners(),
-    unary("/kvorum.admin.v1.Heap/Profile", Root, |call| heap::profile(call).boxed()).for_learners().listing(),
+    unary("/kvorum.admin.v1.Heap/Stats", Privileged(Monitor), |call| heap::stats(call).boxed()).after(Diagnosis).for_learners().listing(),
+    unary("/kvorum.admin.v1.Heap/GetPolicy", Privileged(Monitor), |call| heap::get_policy(call).boxed()).after(Diagnosis).for_learners(),
+    unary("/kvorum.admin.v1.Heap/SetPolicy", Root, |call| heap::set_policy(call).boxed()).after(Maintenance).for_learners(),
+    unary("/kvorum.admin.v1.Heap/Set", Root, |call| heap::set(call).boxed()).after(Maintenance).for_learners(),
+    unary("/kvorum.admin.v1.Heap/Purge", Root, |call| heap::purge(call).boxed()).after(Maintenance).for_learners(),
+    unary("/kvorum.admin.v1.Heap/Profile", Root, |call| heap::profile(call).boxed()).after(Maintenance).for_learners().listing(),
 
-    response_stream("/kvorum.admin.v1.Backup/Increment", Privileged(Backup), |call| snapshot::increment(call).boxed()).for_learners_with_data().with_password(),
-    unary("/kvorum.admin.v1.Ancestry/Check", AnyUser, |call| snapshot::check_ancestry(call).boxed()),
-    unary("/kvorum.admin.v1.Location/Status", Privileged(Monitor), |call| location::status(call).boxed()).for_learners(),
+    response_stream("/kvorum.admin.v1.Backup/Increment", Privileged(Backup), |call| snapshot::increment(call).boxed()).after(Recovery).for_learners_with_data(),
+    unary("/kvorum.admin.v1.Ancestry/Check", AnyUser, |call| snapshot::check_ancestry(call).boxed()).after(Required),
+    unary("/kvorum.admin.v1.Location/Status", Privileged(Monitor), |call| location::status(call).boxed()).after(Diagnosis).for_learners(),
     unary("/kvorum.admin.v1.Location/Save", Privileged(Backup), |call| location::save(call).boxed()).for_learners(),
     unary("/kvorum.admin.v1.Data/Compare", Root, |call| maintenance::compare(call).boxed()),
-    unary("/kvorum.admin.v1.Data/Defragmentation", Privileged(Maintain), |call| maintenance::defragment_progress(call).boxed()),
-    unary("/kvorum.admin.v1.Disk/Check", Root, |call| disk::check(call).boxed()).for_learners(),
+    unary("/kvorum.admin.v1.Data/Defragmentation", Privileged(Maintain), |call| maintenance::defragment_progress(call).boxed()).after(Maintenance),
+    unary("/kvorum.admin.v1.Disk/Check", Root, |call| disk::check(call).boxed()).after(Maintenance).for_learners(),
     unary("/kvorum.admin.v1.Migration/SetUpstream", Root, |call| migration::set_upstream(call).boxed()).for_learners(),
     unary("/kvorum.admin.v1.Migration/HandOver", Root, |call| migration::hand_over(call).boxed()),
 ];
@@ -132,6 +138,7 @@ const fn method(path: &'static str, access: Access, handler: Handler) -> Method 
     Method {
         path,
         access,
+        barrier: if access.is_administrative() { Some(Required) } else { None },
         serves_learner: false,
         needs_data: false,
         is_listing: false,
@@ -154,6 +161,11 @@ const fn response_stream(
 }
 
 impl Method {
+    /// Sets the read barrier before its permission is checked.
+    const fn after(self, barrier: Barrier) -> Method {
+        Method { barrier: Some(barrier), ..self }
+    }
+
     /// Lets learners answer it too.
     const fn for_learners(self) -> Method {
         Method { serves_learner: true, ..self }
@@ -224,11 +236,18 @@ mod tests {
     }
 
     #[test]
-    fn only_the_reads_of_a_disaster_recovery_take_a_password() {
+    fn only_the_diagnosis_takes_a_password() {
         let methods = METHODS.iter().filter(|method| method.takes_password);
         let names: Vec<&str> =
             methods.filter_map(|method| method.path.rsplit('/').next()).collect();
-        assert_eq!(names, ["Status", "Snapshot", "Diagnose", "View", "Details", "Increment"]);
+        assert_eq!(names, ["Status", "Diagnose", "View", "Details"]);
+    }
+
+    #[test]
+    fn only_the_privilege_monitor_is_granted_without_a_quorum() {
+        for method in METHODS.iter().filter(|method| method.barrier == Some(Diagnosis)) {
+            assert_eq!(method.access, Privileged(Monitor), "{}", method.path);
+        }
     }
 
     #[test]

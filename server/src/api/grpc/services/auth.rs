@@ -58,7 +58,7 @@ pub(crate) async fn disable(call: Call<'_>) -> Result<Bytes, CallError> {
     if call.context.config.auth.has_root_password() {
         return Err(EtcdError::InvalidAuthMgmt.into());
     }
-    let header = if newest_auth_state(&call).await?.is_untouched() {
+    let header = if permitted_auth_state(&call)?.is_untouched() {
         // There is nothing to disable, and older members do not know the command.
         call.context.current_header()
     } else {
@@ -133,7 +133,7 @@ pub(crate) async fn add_user(call: Call<'_>) -> Result<Bytes, CallError> {
 
 pub(crate) async fn get_user(call: Call<'_>) -> Result<Bytes, CallError> {
     let AuthUserGetRequest { name } = call.accept()?;
-    let auth_state = permitted_auth_state(&call).await?;
+    let auth_state = permitted_auth_state(&call)?;
     let user = auth_state.user(&name).ok_or(EtcdError::UserNotFound)?;
     let roles = user.roles().iter().map(|role| role.as_ref().to_owned()).collect();
     frame(&AuthUserGetResponse { header: call.context.current_header(), roles })
@@ -141,7 +141,7 @@ pub(crate) async fn get_user(call: Call<'_>) -> Result<Bytes, CallError> {
 
 pub(crate) async fn list_users(call: Call<'_>) -> Result<Bytes, CallError> {
     let AuthUserListRequest {} = call.accept()?;
-    let auth_state = permitted_auth_state(&call).await?;
+    let auth_state = permitted_auth_state(&call)?;
     let users = auth_state.users().map(|(name, _)| name.to_owned()).collect();
     frame(&AuthUserListResponse { header: call.context.current_header(), users })
 }
@@ -186,7 +186,7 @@ pub(crate) async fn add_role(call: Call<'_>) -> Result<Bytes, CallError> {
 /// The permissions of a role. The role `root` is listed with one for all keys.
 pub(crate) async fn get_role(call: Call<'_>) -> Result<Bytes, CallError> {
     let AuthRoleGetRequest { role } = call.accept()?;
-    let auth_state = permitted_auth_state(&call).await?;
+    let auth_state = permitted_auth_state(&call)?;
     let permissions = auth_state.role(&role).ok_or(EtcdError::RoleNotFound)?;
     let all = [Granted::new(Access::ReadWrite, "", &b"\0"[..])];
     let permissions = if role == ROOT { &all[..] } else { permissions };
@@ -204,7 +204,7 @@ fn to_proto(permission: &Granted) -> Permission {
 
 pub(crate) async fn list_roles(call: Call<'_>) -> Result<Bytes, CallError> {
     let AuthRoleListRequest {} = call.accept()?;
-    let auth_state = permitted_auth_state(&call).await?;
+    let auth_state = permitted_auth_state(&call)?;
     let roles = auth_state.roles().map(|(name, _)| name.to_owned()).collect();
     frame(&AuthRoleListResponse { header: call.context.current_header(), roles })
 }
@@ -246,9 +246,9 @@ async fn newest_auth_state(call: &Call<'_>) -> Result<Arc<AuthState>, CallError>
     Ok(call.context.reader().auth().state())
 }
 
-/// Returns the auth state to a client that may still read it.
-pub(super) async fn permitted_auth_state(call: &Call<'_>) -> Result<Arc<AuthState>, CallError> {
-    let auth_state = newest_auth_state(call).await?;
+/// Returns the auth state to a client that may still read it. The call has passed a read barrier before its check.
+pub(super) fn permitted_auth_state(call: &Call<'_>) -> Result<Arc<AuthState>, CallError> {
+    let auth_state = call.context.reader().auth().state();
     call.permit.confirm(call.context)?;
     Ok(auth_state)
 }

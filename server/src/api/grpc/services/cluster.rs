@@ -51,11 +51,7 @@ pub(crate) async fn update(call: Call<'_>) -> Result<Bytes, CallError> {
     let request: MemberUpdateRequest = call.accept()?;
     let context = call.context;
     let id = MemberId(request.id);
-    if context.known(id).is_none() {
-        // Other members may know this id already; catch up first.
-        context.read_barrier().await?;
-        context.known(id).ok_or(EtcdError::MemberNotFound)?;
-    }
+    context.known(id).ok_or(EtcdError::MemberNotFound)?;
     let peer_urls = texts(&parse(&request.peer_ur_ls)?);
     let members = change(&call, MemberChange::Update { id, peer_urls }).await?;
     frame(&MemberUpdateResponse { header: context.header(0), members })
@@ -83,6 +79,7 @@ pub(crate) async fn list(call: Call<'_>) -> Result<Bytes, CallError> {
         true => context.read_barrier().await?,
         false => context.admit_read(true).await?,
     }
+    call.permit.confirm(context)?;
     let members = context.reader().members();
     // As in etcd, responses about members carry no revision.
     frame(&MemberListResponse {
@@ -104,6 +101,11 @@ async fn change(call: &Call<'_>, change: MemberChange) -> Result<Vec<Member>, Ca
     let permit = call.permit.clone();
     let changing = async move { member.change_members(&permit, change, policy).await };
     let changed = context.on_core(changing).await;
+    if changed == Err(EtcdError::AuthOldRevision.into()) {
+        // The leader has refused the client. This member can name the reason once it has caught up.
+        context.read_barrier().await?;
+        call.permit.confirm(context)?;
+    }
     Ok(changed?.iter().map(to_proto).collect())
 }
 

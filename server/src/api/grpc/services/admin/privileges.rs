@@ -22,7 +22,7 @@ use crate::api::grpc::wire::reply::frame;
 pub(crate) async fn grant(call: Call<'_>) -> Result<Bytes, CallError> {
     let GrantPrivilegeRequest { role, privilege } = call.accept()?;
     let privilege = parse(&privilege)?;
-    let auth_state = permitted_auth_state(&call).await?;
+    let auth_state = permitted_auth_state(&call)?;
     Arc::unwrap_or_clone(auth_state).grant_privilege(&role, privilege)?;
     let grant = AuthPrivilege { role, privilege: privilege.number() };
     change(&call, Change::GrantPrivilege(grant)).await?;
@@ -32,7 +32,7 @@ pub(crate) async fn grant(call: Call<'_>) -> Result<Bytes, CallError> {
 pub(crate) async fn revoke(call: Call<'_>) -> Result<Bytes, CallError> {
     let RevokePrivilegeRequest { role, privilege } = call.accept()?;
     let privilege = parse(&privilege)?;
-    let auth_state = permitted_auth_state(&call).await?;
+    let auth_state = permitted_auth_state(&call)?;
     Arc::unwrap_or_clone(auth_state).revoke_privilege(&role, privilege)?;
     let revoke = AuthPrivilege { role, privilege: privilege.number() };
     change(&call, Change::RevokePrivilege(revoke)).await?;
@@ -42,7 +42,7 @@ pub(crate) async fn revoke(call: Call<'_>) -> Result<Bytes, CallError> {
 /// Lists the roles that have privileges. As with `RoleGet`, only a user with the role `root` sees roles other than its own.
 pub(crate) async fn list(call: Call<'_>) -> Result<Bytes, CallError> {
     let ListPrivilegesRequest {} = call.accept()?;
-    let auth_state = permitted_auth_state(&call).await?;
+    let auth_state = permitted_auth_state(&call)?;
     let caller = call.permit.user().map(|(name, _)| name).unwrap_or_default();
     let sees_all = auth_state.check_root(&caller).is_ok();
     let is_visible =

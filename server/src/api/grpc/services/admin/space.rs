@@ -91,11 +91,10 @@ pub(crate) async fn count_leases(call: Call<'_>) -> Result<Bytes, CallError> {
     let CountLeasesRequest { serializable } = call.decode()?;
     let context = call.context;
     context.admit(call.headers, serializable)?;
-    context.admit_read(serializable).await?;
-    call.permitted().confirm()?;
+    call.admit_read(serializable).await?;
     let mut users = context.member.leases_by_user(&call.permit, &context.config);
-    if let Some((own, auth_state)) = call.permit.user()
-        && auth_state.check_privilege(&own, Privilege::Monitor).is_err()
+    if let Some((own, _)) = call.permit.user()
+        && context.reader().auth().state().check_privilege(&own, Privilege::Monitor).is_err()
     {
         users.retain(|row| row.user == *own);
     }
@@ -118,7 +117,6 @@ pub(crate) async fn set_quota(call: Call<'_>) -> Result<Bytes, CallError> {
     }
     let context = call.context;
     let quota = limits.to_proto(prefix.clone());
-    context.admit_read(false).await?;
     let measure = move |view: &View| {
         let mut usage = Usage::default();
         let mut item_count = 0;
@@ -140,7 +138,6 @@ pub(crate) async fn set_quota(call: Call<'_>) -> Result<Bytes, CallError> {
 
 pub(crate) async fn delete_quota(call: Call<'_>) -> Result<Bytes, CallError> {
     let DeleteQuotaRequest { prefix } = call.accept()?;
-    call.context.admit_read(false).await?;
     // Proposing a quota command raises the cluster version, which a delete of a nonexistent quota must not do.
     if call.context.member.quotas(&call.permit).is_empty() {
         return Err(CallError::QuotaNotFound);
@@ -152,7 +149,6 @@ pub(crate) async fn delete_quota(call: Call<'_>) -> Result<Bytes, CallError> {
 pub(crate) async fn list_quotas(call: Call<'_>) -> Result<Bytes, CallError> {
     let ListQuotasRequest {} = call.accept()?;
     let context = call.context;
-    context.admit_read(false).await?;
     let view = context.view(&call.permit)?;
     let quotas = context.member.quotas(&call.permit);
     let list = move |_: &Context| {

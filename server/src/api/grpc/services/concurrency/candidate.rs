@@ -125,6 +125,7 @@ impl Candidate {
         tokio::select! {
             biased;
             () = ended.wait() => Err(WaitError::CallEnded),
+            denied = client.revoked(|access| access.check_write(&self.key, &[])) => Err(denied.into()),
             waited = waiting => waited.map(|revision| client.context.header(revision)),
         }
     }

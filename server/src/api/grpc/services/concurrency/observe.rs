@@ -19,7 +19,6 @@ use kvorum_proto::api::mvccpb::event::EventType;
 use kvorum_proto::api::v3electionpb::{LeaderRequest, LeaderResponse};
 use kvorum_proto::wire::{Event, KeyValue};
 use kvorum_watch::{Filters, Reply};
-use tokio::sync::watch;
 
 use super::election::read_leader;
 use super::key_watch::KeyWatch;
@@ -36,12 +35,12 @@ use crate::limits::memory::{COVERED_BYTES, Use};
 pub(crate) async fn observe(call: Call<'_>) -> Result<Messages, CallError> {
     let request: LeaderRequest = call.accept()?;
     let client = call.permitted();
-    let auth_state_changed = client.context.auth_state_changed.clone();
+    let observer = client.clone();
+    let revoked = Box::pin(async move { observer.revoked(|_| Ok(())).await });
     let end = call_end(call.context, call.headers);
     let queue = QueueRange::below(&request.name);
     let found = VecDeque::new();
-    let observing =
-        Observing { client, auth_state_changed, queue, phase: Phase::Looking, found, end };
+    let observing = Observing { client, revoked, queue, phase: Phase::Looking, found, end };
     Ok(Box::pin(stream::unfold(observing, |mut observing| async move {
         Some((observing.next().await, observing))
     })))
@@ -50,8 +49,8 @@ pub(crate) async fn observe(call: Call<'_>) -> Result<Messages, CallError> {
 /// A running call.
 struct Observing {
     client: Permitted,
-    /// Changes with users, roles and permissions.
-    auth_state_changed: watch::Receiver<()>,
+    /// Ends the call when its user loses the permission.
+    revoked: CallEnd,
     queue: QueueRange,
     phase: Phase,
     /// The puts of the leader's key that are still to be sent, each with the revision for its header. All observers share their bytes.
@@ -74,7 +73,7 @@ impl Observing {
             if let Some((kv, revision)) = self.found.pop_front() {
                 return encode_put(&self.client, &kv, revision).await;
             }
-            let Observing { client, auth_state_changed, queue, phase, end, .. } = self;
+            let Observing { client, revoked, queue, phase, end, .. } = self;
             let replies = async {
                 client.account.wait_for_reader().await;
                 match phase {
@@ -87,10 +86,7 @@ impl Observing {
             let step = tokio::select! {
                 biased;
                 error = end => return Err(error),
-                Ok(()) = auth_state_changed.changed() => {
-                    client.confirm().map_err(CallError::relayed)?;
-                    continue;
-                }
+                denied = revoked => return Err(denied.relayed()),
                 step = replies => step?,
             };
             // Confirmed after the read, so that nothing written after a revocation is sent.

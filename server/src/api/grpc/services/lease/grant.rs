@@ -32,6 +32,13 @@ pub(crate) async fn grant(call: Call<'_>) -> Result<Bytes, CallError> {
     } else {
         grant_as(client, request.id, request.ttl, &write).await?
     };
+    // Below cluster version 5 the log accepts a grant whose user was deleted just before it. This member knows that by now.
+    if let Err(denied) = client.confirm() {
+        let revoke = LeaseRevokeRequest { id: response.id }.encode_to_vec();
+        // If this fails, the lease has expired, or will.
+        drop(client.as_member().write(CommandKind::LeaseRevoke, revoke.into()).await);
+        return Err(denied);
+    }
     context.fill(&mut response.header);
     frame(&response)
 }

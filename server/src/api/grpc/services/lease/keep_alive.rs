@@ -136,6 +136,9 @@ impl<B: CallBody> Call<B> {
                     let log = self.context.telemetry.audit.as_ref();
                     let audited = self.requester.audit(log, || encoded.clone());
                     let checked = self.requester.permit_now(&self.context, &encoded);
+                    if let Some(permit) = &checked {
+                        self.requester.record_permit(permit);
+                    }
                     // The fast path needs an empty queue, or this response would overtake earlier ones.
                     let next = checked.as_ref().filter(|_| self.pending.is_empty());
                     match next.and_then(|permit| self.context.renew_now(permit, LeaseId(id))) {

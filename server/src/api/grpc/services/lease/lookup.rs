@@ -27,11 +27,12 @@ const LISTED_LEASE_BYTES: usize = 32;
 pub(crate) async fn time_to_live(call: Call<'_>) -> Result<Bytes, CallError> {
     let LeaseTimeToLiveRequest { id, keys: wants_keys } = call.accept()?;
     let context = call.context;
-    let Some(found) = context.member.time_to_live(&call.permit, LeaseId(id)).await? else {
+    let found = context.member.time_to_live(&call.permit, LeaseId(id)).await?;
+    call.permit.confirm(context)?;
+    let Some(found) = found else {
         let header = context.current_header();
         return frame(&LeaseTimeToLiveResponse { header, id, ttl: NO_LEASE, ..Default::default() });
     };
-    call.permit.confirm(context)?;
     let is_large = wants_keys && found.keys().nth(FEW_KEYS).is_some();
     let permit = call.permit.clone();
     let account = call.account().clone();
@@ -39,7 +40,9 @@ pub(crate) async fn time_to_live(call: Call<'_>) -> Result<Bytes, CallError> {
         let mut keys = Vec::new();
         if wants_keys {
             // Keys may have been attached since the request was checked.
-            permit.check_reads(found.keys())?;
+            permit.check_keys(context, |access| {
+                found.keys().try_for_each(|key| access.check_read(key, &[]))
+            })?;
             keys = copy_keys(|| found.keys(), is_large.then_some(&account))?;
         }
         Ok(LeaseTimeToLiveResponse {
@@ -57,8 +60,7 @@ pub(crate) async fn time_to_live(call: Call<'_>) -> Result<Bytes, CallError> {
 pub(crate) async fn leases(call: Call<'_>) -> Result<Bytes, CallError> {
     let LeaseLeasesRequest {} = call.accept()?;
     let context = call.context;
-    context.admit_read(false).await?;
-    call.permit.confirm(context)?;
+    call.admit_read(false).await?;
     let size = match context.reader().lease_count() {
         0..=FEW_KEYS => Size::Small,
         count => Size::Large { bytes: count.saturating_mul(LISTED_LEASE_BYTES) },

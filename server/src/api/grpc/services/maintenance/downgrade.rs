@@ -12,7 +12,6 @@ use tracing::warn;
 
 use crate::api::errors::CallError;
 use crate::api::grpc::call::Call;
-use crate::api::grpc::context::Context;
 use crate::api::grpc::wire::reply::frame;
 use crate::config::version::{VERSIONS, reported};
 
@@ -24,16 +23,17 @@ pub(crate) async fn downgrade(call: Call<'_>) -> Result<Bytes, CallError> {
     let action = action.map_err(|_| CallError::UnknownMethod)?;
     let change = match action {
         DowngradeAction::Validate => {
-            check(context, &request.version).await?;
+            check(&call, &request.version).await?;
             None
         }
         DowngradeAction::Enable => {
-            let target = check(context, &request.version).await?;
+            let target = check(&call, &request.version).await?;
             Some(Downgrade { enabled: true, target_version: target.with_patch() })
         }
         // Without a downgrade there is nothing to cancel, and nothing is written.
         DowngradeAction::Cancel => {
             context.read_barrier().await?;
+            call.permit.confirm(context)?;
             context.reader().downgrade().is_some().then(Downgrade::default)
         }
     };
@@ -59,16 +59,17 @@ pub(crate) async fn downgrade(call: Call<'_>) -> Result<Bytes, CallError> {
 /// Checks a target version: it must be one minor version below the cluster's, and no other downgrade may be in
 /// progress. The checks run in etcd's order: an invalid version is refused even without a leader. The state machine
 /// checks again when the request is applied.
-async fn check(context: &Context, version: &str) -> Result<MinorVersion, CallError> {
+async fn check(call: &Call<'_>, version: &str) -> Result<MinorVersion, CallError> {
     let target = MinorVersion::parse(version);
     let target = target.ok_or(EtcdError::WrongDowngradeVersionFormat)?;
     let cluster = MinorVersion::parse(VERSIONS.cluster);
     let cluster = cluster.ok_or(EtcdError::ClusterVersionUnavailable)?;
-    context.read_barrier().await?;
+    call.context.read_barrier().await?;
+    call.permit.confirm(call.context)?;
     if cluster.minor.checked_sub(1) != Some(target.minor) || cluster.major != target.major {
         return Err(EtcdError::InvalidDowngradeTargetVersion.into());
     }
-    if context.reader().downgrade().is_some() {
+    if call.context.reader().downgrade().is_some() {
         return Err(EtcdError::DowngradeInProcess.into());
     }
     Ok(target)

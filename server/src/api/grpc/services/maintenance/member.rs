@@ -39,6 +39,7 @@ pub(crate) async fn status(call: Call<'_>) -> Result<Bytes, CallError> {
     let StatusRequest {} = call.accept()?;
     let context = call.context;
     context.admit_status().await;
+    call.permit.confirm(context)?;
     // Checked before the state is read, so that an old revision never comes without this error.
     let catching_up = catching_up(context);
     let status = context.member.status();
@@ -124,11 +125,10 @@ pub(crate) async fn move_leader(call: Call<'_>) -> Result<Bytes, CallError> {
 pub(crate) async fn hash(call: Call<'_>) -> Result<Bytes, CallError> {
     let HashRequest {} = call.accept()?;
     let context = call.context;
-    call.admit_recovery_read().await?;
     let view = context.view(&call.permit)?;
     let header = context.header(view.revision());
     let since = Instant::now();
-    let found = hashed(context, view, 0).await?;
+    let found = hashed(&call, view, 0).await?;
     context.telemetry.metrics.operations.hash.observe(since.elapsed());
     frame(&HashResponse { header, hash: found.hash })
 }
@@ -137,8 +137,6 @@ pub(crate) async fn hash(call: Call<'_>) -> Result<Bytes, CallError> {
 pub(crate) async fn compare(call: Call<'_>) -> Result<Bytes, CallError> {
     let CompareRequest {} = call.accept()?;
     let context = call.context;
-    // Returns the precise error where nothing can be compared.
-    context.read_barrier().await?;
     frame(&compare_members(context, &call.permit).await.ok_or(EtcdError::Timeout)?)
 }
 
@@ -160,7 +158,6 @@ async fn compare_members(context: &Context, permit: &Permit) -> Option<CompareRe
 pub(crate) async fn hash_kv(call: Call<'_>) -> Result<Bytes, CallError> {
     let HashKvRequest { revision } = call.accept()?;
     let context = call.context;
-    call.admit_recovery_read().await?;
     if let Some(found) = compaction_hash(context, &call.permit, revision).await {
         call.permit.confirm(context)?;
         return frame(&hash_kv_response(context, context.reader().revision(), found));
@@ -168,7 +165,7 @@ pub(crate) async fn hash_kv(call: Call<'_>) -> Result<Bytes, CallError> {
     let view = context.view(&call.permit)?;
     let newest_revision = view.revision();
     let since = Instant::now();
-    let found = hashed(context, view, revision).await?;
+    let found = hashed(&call, view, revision).await?;
     context.telemetry.metrics.operations.hash_of_revision.observe(since.elapsed());
     frame(&hash_kv_response(context, newest_revision, found))
 }
@@ -191,8 +188,6 @@ pub(crate) async fn alarm(call: Call<'_>) -> Result<Bytes, CallError> {
             }
         }
         Ok(AlarmAction::Get) => {
-            // etcd answers this after a round through the log; a read barrier gives the same guarantee.
-            context.read_barrier().await?;
             let alarms = context.reader().alarms();
             let is_any = request.alarm == AlarmType::None as i32;
             let is_requested = |alarm: &&Alarm| is_any || to_proto(alarm).alarm == request.alarm;
@@ -259,10 +254,14 @@ fn hash_kv_response(context: &Context, revision: i64, found: HashResult) -> Hash
 }
 
 /// The hash of history up to `revision`. Aborted when the member stops.
-async fn hashed(context: &Context, view: View, revision: i64) -> Result<HashResult, CallError> {
+async fn hashed(call: &Call<'_>, view: View, revision: i64) -> Result<HashResult, CallError> {
+    let context = call.context;
     let member = context.member.clone();
     let hash = move |view: &View| Ok(view.hash_while(revision, || !member.is_stopped())?);
-    context.read(view, true, hash).await?.ok_or(EtcdError::Stopped.into())
+    let found = context.read(view, true, hash).await?.ok_or(EtcdError::Stopped)?;
+    // A hash of a large store takes minutes.
+    call.permit.confirm(context)?;
+    Ok(found)
 }
 
 fn to_proto(alarm: &Alarm) -> AlarmMember {

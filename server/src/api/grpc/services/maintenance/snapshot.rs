@@ -8,9 +8,8 @@
 //!
 //! An increment, which has only what changed since an earlier backup, is made and sent in the same way.
 
-use std::pin::pin;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::Bytes;
 use futures_util::stream;
@@ -19,16 +18,14 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use kvorum_consensus::{Backup, BackupFormat, BackupOptions};
 use kvorum_machine::BackupBase;
 use kvorum_machine::BackupDigest;
-use kvorum_policy::catch_up::IdleTimeout;
 use kvorum_proto::admin::IncrementRequest;
 use kvorum_proto::admin::{CheckAncestryRequest, CheckAncestryResponse};
 use kvorum_proto::api::etcdserverpb::{SnapshotRequest, SnapshotResponse};
-use kvorum_proto::errors::EtcdError;
 use tracing::{info, warn};
 
 use crate::api::errors::CallError;
 use crate::api::grpc::call::Call;
-use crate::api::grpc::context::{Context, Permit, STARTING_WAIT_MAX};
+use crate::api::grpc::context::{Context, Permit};
 use crate::api::grpc::wire::reply::{Messages, frame};
 use crate::config::version::VERSIONS;
 use crate::limits::memory::Charge;
@@ -39,9 +36,6 @@ const CHUNK_BYTES: usize = 32 * 1024;
 const READ_BYTES: usize = 8 * CHUNK_BYTES;
 /// Length of the digest at the end of a backup.
 const DIGEST_BYTES: u64 = 32;
-
-/// The interval at which a waiting call reads the progress of the catch-up.
-const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The header that names the format of the backup, and its values.
 const FORMAT: HeaderName = HeaderName::from_static("kvorum-snapshot-format");
@@ -131,38 +125,13 @@ async fn send(call: Call<'_>, options: BackupOptions) -> Result<Messages, CallEr
     Ok(Box::pin(stream::try_unfold(streaming, Streaming::next)))
 }
 
-/// Makes a backup of the state after a read barrier. Without a quorum the member backs up the state that it has, which may be all
-/// there is.
+/// Makes a backup of the state that this member has now.
 async fn back_up(call: &Call<'_>, options: BackupOptions) -> Result<Backup, CallError> {
     let Call { context, permit, .. } = call;
-    admit(call).await?;
     let left_bytes = context.left_bytes().await?;
     let rate = context.maintenance(permit).backup_rate;
     let options = BackupOptions { left_bytes, rate, ..options };
     Ok(context.member.backup(permit, options).await?)
-}
-
-/// Takes the read barrier. The catch-up after a start may take longer than a barrier waits, so it is repeated while that advances.
-async fn admit(call: &Call<'_>) -> Result<(), CallError> {
-    let Context { member, clock, .. } = &**call.context;
-    let mut timeout = IdleTimeout::new(STARTING_WAIT_MAX, member.catch_up_position(), clock.now());
-    let mut has_expired = || timeout.has_expired(member.catch_up_position(), clock.now());
-    loop {
-        let mut barrier = pin!(call.admit_recovery_read());
-        let admitted = loop {
-            match tokio::time::timeout(PROGRESS_INTERVAL, barrier.as_mut()).await {
-                Ok(admitted) => break admitted,
-                // This dates the progress. The barrier has its own time limit.
-                Err(_) => _ = has_expired(),
-            }
-        };
-        let Err(error) = admitted else { return Ok(()) };
-        let is_catching_up =
-            error == EtcdError::TimeoutWaitAppliedIndex.into() && !member.has_caught_up();
-        if !is_catching_up || has_expired() {
-            return Err(error);
-        }
-    }
 }
 
 /// A backup being sent.

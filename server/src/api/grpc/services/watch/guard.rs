@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kvorum_auth::AuthState;
+use kvorum_auth::{AuthState, AuthVersion};
 use kvorum_proto::errors::EtcdError;
 use kvorum_proto::wire::{RangeRequest, WatchCreateRequest};
 use kvorum_watch::Reply;
@@ -48,13 +48,6 @@ struct State {
     auth_state: Option<Arc<AuthState>>,
     /// The version of this member's auth state when the call was last seen to run under an etcd's permissions.
     replay_version: Option<AuthVersion>,
-}
-
-/// The auth revision, and true if authentication is enabled: enabling it does not raise the revision.
-type AuthVersion = (u64, bool);
-
-fn version(auth_state: &AuthState) -> AuthVersion {
-    (auth_state.revision(), auth_state.is_enabled())
 }
 
 /// A permitted watcher.
@@ -96,7 +89,7 @@ impl WatchGuard {
         match permitted {
             Ok(permit) => {
                 if permit.is_relayed() {
-                    state.replay_version = Some(version(&context.reader().auth().state()));
+                    state.replay_version = Some(context.reader().auth().state().version());
                 }
                 Ok(Ok(permit))
             }
@@ -130,7 +123,7 @@ impl WatchGuard {
         // While the cluster replays an etcd, that etcd checks the permissions.
         let auth_state = auth.state();
         if context.phase().is_replaying {
-            state.replay_version = Some(version(&auth_state));
+            state.replay_version = Some(auth_state.version());
             return Ok(());
         }
 
@@ -142,7 +135,7 @@ impl WatchGuard {
         // Unchecked watchers have no known user to recheck, so a change of the auth state ends the whole call.
         match state.replay_version {
             _ if state.unchecked.is_empty() => {}
-            Some(replay_version) if replay_version == version(&auth_state) => {}
+            Some(replay_version) if replay_version == auth_state.version() => {}
             Some(_) => return Err(CallError::AuthStateChanged),
             None => return Err(EtcdError::UserEmpty.into()),
         }
