@@ -185,6 +185,7 @@ pub use self::environment::{
     Removed, RepeatLimit, Runtime, Settings, SnapshotSaved, StartError, Step, TokioRuntime,
     TransferError, Transport, WallClock, WitnessSettings, Worker, Workers,
 };
+pub use self::health::{ClusterClock, ClusterTime};
 pub use self::leases::TimeToLive;
 pub use self::member::lifecycle::{
     BackupWait, Directory, Fact, ForgetError, Host, Identity, Inspection, Lobby, MisplacedLog,

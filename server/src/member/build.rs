@@ -16,7 +16,7 @@ use super::error::{StartError, unusable};
 use super::open_member::Opened;
 use super::spec::{MemberSpec, Opening};
 use crate::api::audit::{AuditFile, AuditLog};
-use crate::api::auth::{Authenticator, KeyError};
+use crate::api::auth::{Authenticator, JwtKeys, KeyError};
 use crate::api::components::{Components, Maintenance, Resources, Telemetry};
 use crate::api::grpc::Watches;
 use crate::config::MemberConfig;
@@ -63,7 +63,7 @@ pub(crate) async fn build(
     let credentials = join_credentials(&spec.config)?;
     let pool = BufferPool::new(spec.sizes.pool_bytes);
     let (memory, memory_monitor) = start_memory(spec, &disk, &pool, &memory_limit)?.unzip();
-    let authenticator = Arc::new(load_authenticator(spec)?);
+    let jwt_keys = load_jwt_keys(&spec.config)?;
     let audit_file = open_audit_file(spec, &metrics)?;
 
     let presence = Arc::<Presence>::default();
@@ -93,6 +93,12 @@ pub(crate) async fn build(
     let busy_poll = BusyPoll::of(&spec.config);
     let resources =
         Resources { space, storage, pool, memory, memory_limit, traffic, clients, busy_poll };
+    let authenticator = Arc::new(Authenticator::new(
+        &spec.config,
+        jwt_keys,
+        spec.clock.clone(),
+        member.cluster_clock(),
+    ));
     let audit = audit_file.map(|file| AuditLog::new(file, &member, authenticator.clone()));
     let sources = doctor_sources(spec, &member, &watches, &resources, &maintenance, tls, metrics);
     let components = Components {
@@ -242,9 +248,8 @@ fn catalog_of(spec: &MemberSpec, dirs: &Dirs, metrics: &Metrics) -> Option<Catal
     spec.has_real_files.then_some(catalog)
 }
 
-fn load_authenticator(spec: &MemberSpec) -> Result<Authenticator, StartError> {
-    let MemberSpec { config, clock, .. } = spec;
-    Authenticator::load(config, clock.clone())
+fn load_jwt_keys(config: &MemberConfig) -> Result<JwtKeys, StartError> {
+    JwtKeys::load(config)
         .map_err(|KeyError { path, reason }| unusable(&path)(io::Error::other(reason)))
 }
 

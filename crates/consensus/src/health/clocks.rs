@@ -2,7 +2,7 @@
 //!
 //! Each reply to a probe tells the peer's wall clock. A report is carried forward on this member's monotonic clock, so a jump
 //! of its own wall clock shows at once, before the next probe. Wall clocks label history
-//! (`writes::proposer`), and decide nothing else.
+//! (`writes::proposer`), start the [cluster clock](super::cluster_clock), and decide nothing else.
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;

@@ -42,6 +42,7 @@ impl<E: Environment> Health<E> {
         let peer = self.peers.get(asked);
         let question =
             Body::ProbeRequest(peer::ProbeRequest { level: CLUSTER_VERSION_MAX, ..request });
+        let asked_at = self.raft.now();
         let asking = peer.control.call_within::<E::Runtime>(question, time_limit);
         let reply = match Box::pin(asking).await {
             Ok(Body::ProbeReply(reply)) => Some(reply),
@@ -60,6 +61,14 @@ impl<E: Environment> Health<E> {
         }
         self.deployments.record(asked, &reply);
         self.clocks.record(asked, reply.unix_seconds, now);
+        // A leader that has no cluster time to tell, such as one of 0.5.0, goes by its wall clock.
+        let wall_millis = reply.unix_seconds.saturating_mul(1000);
+        let leaders_millis = (reply.leads && wall_millis > 0).then_some(wall_millis);
+        if let Some(millis) = reply.cluster_millis.or(leaders_millis) {
+            // The reply may have waited, for example while this process was paused. A clock that is behind would revive tokens.
+            let latest = Duration::from_millis(millis) + now.saturating_sub(asked_at);
+            self.cluster_clock.follow(latest, reply.leads);
+        }
         self.peers.versions.announce(asked, reply.level, now);
         Some(reply)
     }
@@ -158,6 +167,7 @@ impl<E: Environment> Health<E> {
                 .map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX)),
             level: CLUSTER_VERSION_MAX,
             unix_seconds: self.clocks.own().unwrap_or(0),
+            cluster_millis: self.cluster_clock.reported_millis(),
             lacks_tls: self.peers.dialer.tls_mode() == TlsMode::Off,
             witness: self.own_witness_state(),
             can_rejoin: self.can_rejoin(),

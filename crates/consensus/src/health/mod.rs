@@ -3,6 +3,7 @@
 
 mod candidacies;
 mod clocks;
+mod cluster_clock;
 mod deployments;
 mod full_disks;
 pub(crate) mod lost_leader;
@@ -29,6 +30,7 @@ use crate::raft::RaftMember;
 use crate::storage::Budget;
 
 pub(crate) use self::candidacies::Candidacies;
+pub use self::cluster_clock::{ClusterClock, ClusterTime};
 pub(crate) use self::deployments::Deployments;
 pub(crate) use self::start_records::{StartRecords, Starts};
 
@@ -39,6 +41,7 @@ pub(crate) struct Health<E: Environment> {
     pub(crate) budget: Arc<Budget>,
     pub(crate) peer_health: PeerHealth,
     pub(crate) clocks: clocks::Clocks,
+    pub(crate) cluster_clock: ClusterClock,
     pub(crate) inbound: Inbound,
     pub(crate) one_way: OneWayLinks,
     pub(crate) full_disks: FullDisks,

@@ -90,6 +90,9 @@ impl<E: Environment> Health<E> {
     /// Sends probes until the member stops.
     pub(crate) async fn run_probes(self: Arc<Self>) {
         loop {
+            if self.raft.leads() {
+                self.cluster_clock.lead();
+            }
             let others = self.others();
             self.update_downtimes(&others);
             self.peer_health.retain(&others);

@@ -23,6 +23,7 @@ use crate::environment::{
     ProposeError, ReadBarrierError, SnapshotSaved, StartError, TransferError, Transport, WallClock,
     Workers,
 };
+use crate::health::ClusterClock;
 use crate::leases::TimeToLive;
 use crate::membership::{MemberChange, MemberChangeError, Reconfiguration};
 use crate::peers::messages::SnapshotTraffic;
@@ -120,7 +121,13 @@ impl<E: Environment> Member<E> {
     /// Sets the clock with which this member marks its entries while it leads. Without one, changes have no time. To be
     /// called once, when the member has started.
     pub fn set_wall_clock(&self, clock: WallClock) {
+        self.inner.health.cluster_clock.start(&clock);
         self.inner.health.clocks.set_own(clock, self.inner.raft.now());
+    }
+
+    /// The clock that all members share. It needs [`Member::set_wall_clock`] on the first leader.
+    pub fn cluster_clock(&self) -> ClusterClock {
+        self.inner.health.cluster_clock.clone()
     }
 
     /// True if this member's wall clock is over a minute from those of the majority, or, just after a start without other

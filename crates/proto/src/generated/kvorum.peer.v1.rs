@@ -1442,6 +1442,9 @@ pub struct ProbeReply {
     /// True if the write of `trial_write` has succeeded. Absent if the replying member has not tried it.
     #[prost(bool, optional, tag = "33")]
     pub has_won_race: ::core::option::Option<bool>,
+    /// The cluster clock of the replying member, in milliseconds. Absent until a leader has set that clock, and before version 0.6.0.
+    #[prost(uint64, optional, tag = "34")]
+    pub cluster_millis: ::core::option::Option<u64>,
 }
 /// How well a member is suited to lead.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

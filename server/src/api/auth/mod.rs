@@ -27,7 +27,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use kvorum_auth::AuthState;
-use kvorum_consensus::{Clock, RepeatLimit};
+use kvorum_consensus::{Clock, ClusterClock, RepeatLimit};
 use tracing::info;
 
 use self::external::{ExternalTokens, TokenFault};
@@ -76,16 +76,32 @@ pub(crate) enum NotIssued {
     NoKey,
 }
 
-impl Authenticator {
+/// The keys of `--auth-token jwt`, if the member has that setting. They are read before the member opens its data.
+pub(crate) struct JwtKeys(Option<Box<JwtTokens>>);
+
+impl JwtKeys {
     /// Reads the keys that `config` names.
-    pub(crate) fn load(config: &MemberConfig, clock: Clock) -> Result<Authenticator, KeyError> {
+    pub(crate) fn load(config: &MemberConfig) -> Result<JwtKeys, KeyError> {
+        let TokenOptions::Jwt(options) = &config.auth.tokens else { return Ok(JwtKeys(None)) };
+        Ok(JwtKeys(Some(Box::new(JwtTokens::load(options)?))))
+    }
+}
+
+impl Authenticator {
+    /// Creates the authenticator of a member. This blocks, to read the keys of external JWTs.
+    pub(crate) fn new(
+        config: &MemberConfig,
+        jwt_keys: JwtKeys,
+        clock: Clock,
+        cluster_clock: ClusterClock,
+    ) -> Authenticator {
         let options = &config.auth;
-        let tokens = match &options.tokens {
-            TokenOptions::Simple => {
-                Tokens::Simple(SimpleTokens::new(options.token_ttl, clock.clone()))
+        let tokens = match (jwt_keys.0, &options.tokens) {
+            (Some(tokens), _) => Tokens::Jwt(tokens),
+            (None, TokenOptions::Simple) => {
+                Tokens::Simple(SimpleTokens::new(options.token_ttl, clock.clone(), cluster_clock))
             }
-            TokenOptions::Jwt(jwt) => Tokens::Jwt(Box::new(JwtTokens::load(jwt)?)),
-            TokenOptions::Off => Tokens::Off,
+            (None, _) => Tokens::Off,
         };
         let verifies_clients =
             config.security.clients.tls.as_ref().is_some_and(|tls| tls.client_auth);
@@ -94,13 +110,13 @@ impl Authenticator {
             (true, false) => CertificateUser::CommonName,
             (true, true) => CertificateUser::Uri,
         };
-        Ok(Authenticator {
+        Authenticator {
             passwords: Passwords::new(options.bcrypt_cost, clock.clone()),
             tokens,
             external_tokens: config.external.jwt.as_ref().map(ExternalTokens::load),
             certificate_user,
             refusal_lines: RepeatLimit::new(clock),
-        })
+        }
     }
 
     /// The file with the keys of external JWTs, if the member has one.
@@ -179,7 +195,7 @@ impl Authenticator {
     fn find_by_token(&self, token: &[u8], auth_state: &AuthState) -> Result<Identity, Refusal> {
         let now = now();
         let own = || match &self.tokens {
-            Tokens::Simple(tokens) => tokens.find(token, auth_state, now),
+            Tokens::Simple(tokens) => tokens.find(token, auth_state),
             Tokens::Jwt(tokens) => tokens.find(token, now),
             Tokens::Off => None,
         };
@@ -238,7 +254,7 @@ impl Authenticator {
                 let key = auth_state.token_key();
                 let user = auth_state.user(name);
                 let (key, user) = key.zip(user).ok_or(NotIssued::NoKey)?;
-                Ok(tokens.issue(name, user.since(), key, now()))
+                Ok(tokens.issue(name, user.since(), key))
             }
             Tokens::Jwt(tokens) => tokens
                 .issue(name, auth_state.revision(), now())
@@ -248,7 +264,7 @@ impl Authenticator {
     }
 }
 
-/// The time since 1970. Members compare it, so their clocks must not differ by more than the life of a token.
+/// The time since 1970 on the wall clock. The expiry of a JWT is such a time, because other programs make and read JWTs too.
 fn now() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }

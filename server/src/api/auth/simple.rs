@@ -5,7 +5,7 @@
 //! ```
 //!
 //! - Any member can check a token, also one that was restarted or joined after it was made, as long as it is not older than
-//!   its TTL.
+//!   its TTL. `issued` is in seconds on the [`ClusterClock`], so the members' wall clocks may differ or jump.
 //! - A member that has seen a token accepts it for a TTL after each use, so a token in use does not end.
 //! - `since` is the auth revision at which the user was added or got its password, so a new password ends all tokens. The
 //!   key ends when authentication is disabled, and with it all tokens of all users.
@@ -19,7 +19,7 @@ use aws_lc_rs::hmac;
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
 use kvorum_auth::{AuthState, Secret};
-use kvorum_consensus::Clock;
+use kvorum_consensus::{Clock, ClusterClock, ClusterTime};
 use kvorum_types::ByteCursor;
 use parking_lot::RwLock;
 
@@ -39,6 +39,7 @@ const USE_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct SimpleTokens {
     ttl: Duration,
     clock: Clock,
+    cluster_clock: ClusterClock,
     cached: RwLock<HashMap<Box<[u8]>, Arc<CachedToken>>>,
 }
 
@@ -48,6 +49,8 @@ struct CachedToken {
     name: Name,
     since: u64,
     issued: Duration,
+    /// False if the token's age was judged by this member's wall clock, before the member had the cluster's time.
+    was_time_agreed: bool,
     /// The time of the last use, in milliseconds of this member's clock.
     used_ms: AtomicU64,
 }
@@ -65,15 +68,15 @@ pub(super) fn has_shape(token: &[u8]) -> bool {
 }
 
 impl SimpleTokens {
-    pub(super) fn new(ttl: Duration, clock: Clock) -> SimpleTokens {
-        SimpleTokens { ttl, clock, cached: RwLock::default() }
+    pub(super) fn new(ttl: Duration, clock: Clock, cluster_clock: ClusterClock) -> SimpleTokens {
+        SimpleTokens { ttl, clock, cluster_clock, cached: RwLock::default() }
     }
 
-    /// Makes a token. `now` is the time since 1970.
-    pub(super) fn issue(&self, name: &str, since: u64, key: &Secret, now: Duration) -> String {
+    /// Makes a token.
+    pub(super) fn issue(&self, name: &str, since: u64, key: &Secret) -> String {
         let random: [u8; RANDOM_BYTES] = rand::random();
         let mut content = vec![VERSION];
-        content.extend(now.as_secs().to_le_bytes());
+        content.extend(self.cluster_clock.now().since_epoch.as_secs().to_le_bytes());
         content.extend(since.to_le_bytes());
         content.extend(random);
         content.extend(name.as_bytes());
@@ -82,15 +85,14 @@ impl SimpleTokens {
     }
 
     /// The user of a token; `None` if the token is not valid.
-    pub(super) fn find(
-        &self,
-        token: &[u8],
-        auth_state: &AuthState,
-        now: Duration,
-    ) -> Option<Identity> {
+    pub(super) fn find(&self, token: &[u8], auth_state: &AuthState) -> Option<Identity> {
         let key = auth_state.token_key()?;
+        let now = self.cluster_clock.now();
         let cached = self.cached.read().get(token).cloned();
-        let cached = match cached.filter(|cached| cached.key == *key) {
+        let is_current = |cached: &Arc<CachedToken>| {
+            cached.key == *key && cached.was_time_agreed == now.is_agreed
+        };
+        let cached = match cached.filter(is_current) {
             Some(cached) => cached,
             None => self.verify_and_cache(token, key, now)?,
         };
@@ -107,14 +109,20 @@ impl SimpleTokens {
         &self,
         token: &[u8],
         key: &Secret,
-        now: Duration,
+        now: ClusterTime,
     ) -> Option<Arc<CachedToken>> {
         let Content { issued, since, name } = open(token, key)?;
         if !self.is_fresh(issued, now) {
             return None;
         }
-        let cached =
-            CachedToken { key: key.clone(), name, since, issued, used_ms: AtomicU64::new(0) };
+        let cached = CachedToken {
+            key: key.clone(),
+            name,
+            since,
+            issued,
+            was_time_agreed: now.is_agreed,
+            used_ms: AtomicU64::new(0),
+        };
         let cached = Arc::new(cached);
         self.record_use(&cached);
         let mut all = self.cached.write();
@@ -128,9 +136,9 @@ impl SimpleTokens {
         Some(cached)
     }
 
-    /// True if the token was made less than a TTL ago, on a clock that may be ahead by as much.
-    fn is_fresh(&self, issued: Duration, now: Duration) -> bool {
-        now.abs_diff(issued) < self.ttl
+    /// True if the token was made less than a TTL ago, by a member whose clock may have been ahead by as much.
+    fn is_fresh(&self, issued: Duration, now: ClusterTime) -> bool {
+        now.since_epoch.abs_diff(issued) < self.ttl
     }
 
     fn is_in_use(&self, cached: &CachedToken) -> bool {
@@ -177,17 +185,30 @@ fn open(token: &[u8], key: &Secret) -> Option<Content> {
 #[cfg(test)]
 mod tests {
     use kvorum_auth::Change;
+    use kvorum_consensus::WallClock;
 
     use super::*;
 
     const TTL: Duration = Duration::from_secs(300);
 
-    /// A member, the time on its clock in seconds, and an auth state with a key.
-    fn member() -> (SimpleTokens, Arc<AtomicU64>) {
+    /// The cluster's time at the start of each test.
+    const BEGUN: Duration = Duration::from_secs(1_000_000);
+
+    /// A member that has the cluster's time, and the seconds on its monotonic clock.
+    fn member_at(cluster_time: Duration) -> (SimpleTokens, Arc<AtomicU64>) {
+        let (tokens, seconds) = starting_member(Duration::from_secs(1));
+        tokens.cluster_clock.follow(cluster_time, true);
+        (tokens, seconds)
+    }
+
+    /// A member that knows only its own wall clock.
+    fn starting_member(wall_time: Duration) -> (SimpleTokens, Arc<AtomicU64>) {
         let seconds = Arc::new(AtomicU64::new(1));
         let time = seconds.clone();
         let clock = Clock::new(move || Duration::from_secs(time.load(Ordering::Relaxed)));
-        (SimpleTokens::new(TTL, clock), seconds)
+        let cluster_clock = ClusterClock::new(clock.clone());
+        cluster_clock.start(&WallClock::new(move || wall_time));
+        (SimpleTokens::new(TTL, clock, cluster_clock), seconds)
     }
 
     fn auth_state(key: u8) -> AuthState {
@@ -198,43 +219,52 @@ mod tests {
 
     #[test]
     fn a_token_is_valid_at_every_member_and_ends_with_its_key() {
-        let (first, second, auth_state) = (member().0, member().0, auth_state(1));
-        let now = Duration::from_secs(1_000_000);
-        let token = first.issue("ada", 7, auth_state.token_key().unwrap(), now);
-        for tokens in [&first, &second] {
-            let found = tokens.find(token.as_bytes(), &auth_state, now).unwrap();
+        let members = [member_at(BEGUN).0, member_at(BEGUN).0];
+        let auth_state = auth_state(1);
+        let token = members[0].issue("ada", 7, auth_state.token_key().unwrap());
+        for tokens in &members {
+            let found = tokens.find(token.as_bytes(), &auth_state).unwrap();
             assert_eq!((found.name.as_ref(), found.proof), ("ada", Proof::Token { since: 7 }));
-            assert!(tokens.find(token.as_bytes(), &self::auth_state(2), now).is_none());
-            assert!(tokens.find(token.as_bytes(), &AuthState::default(), now).is_none());
+            assert!(tokens.find(token.as_bytes(), &self::auth_state(2)).is_none());
+            assert!(tokens.find(token.as_bytes(), &AuthState::default()).is_none());
         }
     }
 
     #[test]
     fn a_token_lives_as_long_as_it_is_used() {
-        let ((tokens, clock), auth_state) = (member(), auth_state(1));
-        let begun = Duration::from_secs(1_000_000);
-        let token = tokens.issue("ada", 7, auth_state.token_key().unwrap(), begun);
+        let (tokens, clock) = member_at(BEGUN);
+        let auth_state = auth_state(1);
+        let token = tokens.issue("ada", 7, auth_state.token_key().unwrap());
         for seconds in [0, 200, 400, 600] {
             clock.store(1 + seconds, Ordering::Relaxed);
-            let now = begun + Duration::from_secs(seconds);
-            assert!(tokens.find(token.as_bytes(), &auth_state, now).is_some(), "{seconds}");
+            assert!(tokens.find(token.as_bytes(), &auth_state).is_some(), "{seconds}");
         }
+        let other = member_at(BEGUN + 2 * TTL).0;
+        assert!(other.find(token.as_bytes(), &auth_state).is_none(), "it is new there");
         clock.store(1 + 600 + 300, Ordering::Relaxed);
-        let now = begun + Duration::from_secs(900);
-        assert!(tokens.find(token.as_bytes(), &auth_state, now).is_none());
-        assert!(member().0.find(token.as_bytes(), &auth_state, now).is_none(), "it is new there");
+        assert!(tokens.find(token.as_bytes(), &auth_state).is_none());
+    }
+
+    #[test]
+    fn a_wall_clock_that_is_behind_at_a_start_revives_no_token_for_good() {
+        let auth_state = auth_state(1);
+        let token = member_at(BEGUN).0.issue("ada", 7, auth_state.token_key().unwrap());
+        let restarted = starting_member(BEGUN).0;
+        assert!(restarted.find(token.as_bytes(), &auth_state).is_some());
+        restarted.cluster_clock.follow(BEGUN + 2 * TTL, false);
+        assert!(restarted.find(token.as_bytes(), &auth_state).is_none());
     }
 
     #[test]
     fn changed_tokens_are_refused() {
-        let ((tokens, _), auth_state) = (member(), auth_state(1));
-        let now = Duration::from_secs(1_000_000);
-        let token = tokens.issue("ada", 7, auth_state.token_key().unwrap(), now);
+        let tokens = member_at(BEGUN).0;
+        let auth_state = auth_state(1);
+        let token = tokens.issue("ada", 7, auth_state.token_key().unwrap());
         for index in 0..token.len() {
             let mut changed = token.clone().into_bytes();
             changed[index] = if changed[index] == b'A' { b'B' } else { b'A' };
-            assert!(tokens.find(&changed, &auth_state, now).is_none(), "{index}");
-            assert!(tokens.find(&token.as_bytes()[..index], &auth_state, now).is_none(), "{index}");
+            assert!(tokens.find(&changed, &auth_state).is_none(), "{index}");
+            assert!(tokens.find(&token.as_bytes()[..index], &auth_state).is_none(), "{index}");
         }
     }
 }

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 
 use crate::elections::Elections;
 use crate::environment::{Clock, Environment, MemberSetup, Stop, Watchdog};
-use crate::health::{Deployments, Health, StartRecords};
+use crate::health::{ClusterClock, Deployments, Health, StartRecords};
 use crate::leases::{Clocks, LeaseDeadlines, LeaseRequests, Leases};
 use crate::member::components::{Components, Notifiers};
 use crate::member::lifecycle::Directory;
@@ -120,6 +120,7 @@ fn health<E: Environment>(
         budget,
         peer_health: Default::default(),
         clocks: Default::default(),
+        cluster_clock: ClusterClock::new(Clock::clone(&base.transfers.clock)),
         inbound: Default::default(),
         one_way: Default::default(),
         full_disks: Default::default(),
