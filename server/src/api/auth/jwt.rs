@@ -5,7 +5,6 @@
 //!
 //! Unlike in etcd, a token must have an expiry, and a secret that anybody can know stops the start.
 
-use std::collections::HashMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -21,9 +20,9 @@ use parking_lot::RwLock;
 use serde_json::{Value, json};
 use tracing::warn;
 
-use super::KNOWN_TOKENS_MAX;
 use super::identity::{Identity, Proof};
 use super::signing::{Method, method, parse_public_key};
+use super::token_cache::TokenCache;
 use crate::config::JwtOptions;
 
 /// The member has only a public key, so it cannot make tokens.
@@ -49,7 +48,7 @@ pub(super) struct JwtTokens {
 }
 
 /// Users by token, with the end of the token's life.
-type KnownTokens = HashMap<Box<[u8]>, (Identity, Duration)>;
+type KnownTokens = TokenCache<(Identity, Duration)>;
 
 enum Key {
     /// One key for both.
@@ -123,13 +122,7 @@ impl JwtTokens {
             return None;
         }
         if is_new {
-            let mut all = self.known.write();
-            if all.len() >= KNOWN_TOKENS_MAX {
-                all.retain(|_, (_, end)| now < *end);
-            }
-            if all.len() < KNOWN_TOKENS_MAX {
-                all.insert(token.into(), (identity.clone(), end));
-            }
+            self.known.write().insert(token, (identity.clone(), end), |(_, end)| now >= *end);
         }
         Some(identity)
     }

@@ -21,6 +21,7 @@ mod jwt;
 mod passwords;
 mod signing;
 mod simple;
+mod token_cache;
 
 use std::net::IpAddr;
 use std::sync::Arc;

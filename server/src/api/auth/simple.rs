@@ -10,7 +10,6 @@
 //! - `since` is the auth revision at which the user was added or got its password, so a new password ends all tokens. The
 //!   key ends when authentication is disabled, and with it all tokens of all users.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -23,8 +22,9 @@ use kvorum_consensus::{Clock, ClusterClock, ClusterTime};
 use kvorum_types::ByteCursor;
 use parking_lot::RwLock;
 
+use super::Name;
 use super::identity::{Identity, Proof};
-use super::{KNOWN_TOKENS_MAX, Name};
+use super::token_cache::TokenCache;
 
 const VERSION: u8 = 1;
 const RANDOM_BYTES: usize = 8;
@@ -40,7 +40,7 @@ pub(super) struct SimpleTokens {
     ttl: Duration,
     clock: Clock,
     cluster_clock: ClusterClock,
-    cached: RwLock<HashMap<Box<[u8]>, Arc<CachedToken>>>,
+    cached: RwLock<TokenCache<Arc<CachedToken>>>,
 }
 
 /// A token that was found valid.
@@ -51,7 +51,8 @@ struct CachedToken {
     issued: Duration,
     /// False if the token's age was judged by this member's wall clock, before the member had the cluster's time.
     was_time_agreed: bool,
-    /// The time of the last use, in milliseconds of this member's clock.
+    /// The times of the first and of the last use, in milliseconds of this member's clock.
+    first_used_ms: u64,
     used_ms: AtomicU64,
 }
 
@@ -115,24 +116,23 @@ impl SimpleTokens {
         if !self.is_fresh(issued, now) {
             return None;
         }
-        let cached = CachedToken {
+        let now_ms = self.now_ms();
+        let cached = Arc::new(CachedToken {
             key: key.clone(),
             name,
             since,
             issued,
             was_time_agreed: now.is_agreed,
-            used_ms: AtomicU64::new(0),
+            first_used_ms: now_ms,
+            used_ms: AtomicU64::new(now_ms),
+        });
+        // Short-lived programs use a token once, and must not crowd out the tokens that live on by their use. A token that is not
+        // in the cache is still valid for its first TTL.
+        let is_expendable = |other: &Arc<CachedToken>| {
+            let is_reused = other.used_ms.load(Ordering::Relaxed) > other.first_used_ms;
+            other.key != *key || !is_reused || !self.is_in_use(other)
         };
-        let cached = Arc::new(cached);
-        self.record_use(&cached);
-        let mut all = self.cached.write();
-        if all.len() >= KNOWN_TOKENS_MAX {
-            all.retain(|_, cached| cached.key == *key && self.is_in_use(cached));
-        }
-        // A token beyond the limit is checked again at each use, and ends with its first TTL.
-        if all.len() < KNOWN_TOKENS_MAX {
-            all.insert(token.into(), cached.clone());
-        }
+        self.cached.write().insert(token, cached.clone(), is_expendable);
         Some(cached)
     }
 
@@ -147,12 +147,16 @@ impl SimpleTokens {
     }
 
     fn record_use(&self, cached: &CachedToken) {
-        let now_ms = u64::try_from(self.clock.now().as_millis()).unwrap_or(u64::MAX);
+        let now_ms = self.now_ms();
         let used_ms = cached.used_ms.load(Ordering::Relaxed);
         // Many requests share a token. They should not write the same memory each time.
-        if used_ms == 0 || Duration::from_millis(now_ms.saturating_sub(used_ms)) >= USE_INTERVAL {
+        if Duration::from_millis(now_ms.saturating_sub(used_ms)) >= USE_INTERVAL {
             cached.used_ms.store(now_ms, Ordering::Relaxed);
         }
+    }
+
+    fn now_ms(&self) -> u64 {
+        u64::try_from(self.clock.now().as_millis()).unwrap_or(u64::MAX)
     }
 }
 
@@ -188,6 +192,7 @@ mod tests {
     use kvorum_consensus::WallClock;
 
     use super::*;
+    use crate::api::auth::KNOWN_TOKENS_MAX;
 
     const TTL: Duration = Duration::from_secs(300);
 
@@ -243,6 +248,25 @@ mod tests {
         assert!(other.find(token.as_bytes(), &auth_state).is_none(), "it is new there");
         clock.store(1 + 600 + 300, Ordering::Relaxed);
         assert!(tokens.find(token.as_bytes(), &auth_state).is_none());
+    }
+
+    #[test]
+    fn a_token_in_use_outlives_a_flood_of_logins_before_and_after_it() {
+        let (tokens, clock) = member_at(BEGUN);
+        let auth_state = auth_state(1);
+        let log_in_and_use = || {
+            let token = tokens.issue("ada", 7, auth_state.token_key().unwrap());
+            assert!(tokens.find(token.as_bytes(), &auth_state).is_some());
+            token
+        };
+        let flood = || (0..=KNOWN_TOKENS_MAX).for_each(|_| drop(log_in_and_use()));
+        flood();
+        let token = log_in_and_use();
+        clock.store(200, Ordering::Relaxed);
+        assert!(tokens.find(token.as_bytes(), &auth_state).is_some());
+        flood();
+        clock.store(400, Ordering::Relaxed);
+        assert!(tokens.find(token.as_bytes(), &auth_state).is_some());
     }
 
     #[test]
