@@ -8,7 +8,7 @@ use std::thread::available_parallelism;
 use std::time::{Duration, Instant};
 
 use aws_lc_rs::hmac;
-use bcrypt::Version;
+use bcrypt::{HashParts, Version};
 use kvorum_consensus::Clock;
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
@@ -97,6 +97,24 @@ impl Passwords {
         // Etcd's tools expect its version of the format.
         let hashed = hashed.map(|hash| hash.format_for_version(Version::TwoA));
         hashed.map(String::into_bytes).ok_or(PasswordTooLong)
+    }
+
+    /// Like [`Passwords::hash`], but returns `old_hash` if that is a hash of this password, at the configured cost.
+    pub(crate) async fn rehash(
+        &self,
+        from: Option<IpAddr>,
+        password: String,
+        old_hash: &[u8],
+    ) -> Result<Vec<u8>, PasswordTooLong> {
+        let parts = str::from_utf8(old_hash).ok().and_then(|hash| hash.parse::<HashParts>().ok());
+        if parts.is_none_or(|parts| parts.get_cost() != self.cost) {
+            return self.hash(from, password).await;
+        }
+        // Both run at once, so that a new password takes no longer than one hash.
+        let comparing = self.pool.run(from, bcrypt_comparison(password.as_bytes(), old_hash));
+        let (is_same, new_hash) = tokio::join!(comparing, self.hash(from, password.clone()));
+        let new_hash = new_hash?;
+        Ok(if is_same == Some(true) { old_hash.to_vec() } else { new_hash })
     }
 
     /// True if `password` is the one that was hashed. Without a `hash` it takes as long, and is false.
@@ -278,6 +296,17 @@ mod tests {
     use futures_util::FutureExt;
 
     use super::*;
+
+    #[tokio::test]
+    async fn a_password_keeps_its_hash_only_at_the_configured_cost() {
+        let passwords = passwords();
+        for (cost, password, is_kept) in [(4, "old", true), (4, "new", false), (5, "old", false)] {
+            let old_hash = bcrypt::hash("old", cost).unwrap().into_bytes();
+            let hash = passwords.rehash(None, password.to_owned(), &old_hash).await.unwrap();
+            assert_eq!(hash == old_hash, is_kept, "{password} after cost {cost}");
+            assert!(passwords.matches(password.to_owned(), &hash).await);
+        }
+    }
 
     fn passwords() -> Passwords {
         Passwords::new(4, Clock::new(|| Duration::from_secs(1)))

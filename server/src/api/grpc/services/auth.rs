@@ -7,7 +7,7 @@ use std::sync::Arc;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use kvorum_auth::{Access, AuthState, Permission as Granted, ROOT};
+use kvorum_auth::{Access, AuthState, Permission as Granted, ROOT, Secret, User};
 use kvorum_machine::Reply;
 use kvorum_proto::api::authpb::Permission;
 use kvorum_proto::api::etcdserverpb::{
@@ -124,7 +124,7 @@ pub(crate) async fn add_user(call: Call<'_>) -> Result<Bytes, CallError> {
     let AuthUserAddRequest { name, password, options, .. } = call.accept()?;
     let has_password = !options.is_some_and(|options| options.no_password);
     let password_hash = match has_password {
-        true => Some(hash(&call, password).await?.into()),
+        true => Some(hash(&call, password, None).await?),
         false => None,
     };
     let header = change(&call, Change::AddUser(AuthAddUser { name, password_hash })).await?;
@@ -153,15 +153,23 @@ pub(crate) async fn delete_user(call: Call<'_>) -> Result<Bytes, CallError> {
 }
 
 /// Changes a password. As in etcd, a client may send a hash instead, in base64.
+///
+/// Provisioning tools cannot read a password, so they set it at every run. A new hash would end the user's tokens and watches, so a
+/// password that the user has already changes nothing.
 pub(crate) async fn change_password(call: Call<'_>) -> Result<Bytes, CallError> {
     let AuthUserChangePasswordRequest { name, password, hashed_password } = call.accept()?;
+    let auth_state = permitted_auth_state(&call)?;
+    let old_hash = auth_state.user(&name).and_then(User::password).map(Secret::reveal);
     let password_hash = if password.is_empty() {
-        BASE64_STANDARD.decode(hashed_password).map_err(|_| CallError::NoPasswordUser)?
+        BASE64_STANDARD.decode(hashed_password).map_err(|_| CallError::NoPasswordUser)?.into()
     } else {
-        hash(&call, password).await?
+        hash(&call, password, old_hash).await?
     };
-    let password = AuthChangePassword { name, password_hash: password_hash.into() };
-    let header = change(&call, Change::ChangePassword(password)).await?;
+    let header = if old_hash == Some(&password_hash) {
+        call.context.current_header()
+    } else {
+        change(&call, Change::ChangePassword(AuthChangePassword { name, password_hash })).await?
+    };
     frame(&AuthUserChangePasswordResponse { header })
 }
 
@@ -234,10 +242,22 @@ pub(crate) async fn revoke_permission(call: Call<'_>) -> Result<Bytes, CallError
     frame(&AuthRoleRevokePermissionResponse { header })
 }
 
-async fn hash(call: &Call<'_>, password: String) -> Result<Vec<u8>, CallError> {
+/// Hashes a password, or returns `old_hash` if that is a hash of it already.
+async fn hash(
+    call: &Call<'_>,
+    password: String,
+    old_hash: Option<&Bytes>,
+) -> Result<Bytes, CallError> {
     let passwords = &call.context.authenticator.passwords;
-    let hashed = passwords.hash(call.caller.address, password).await;
-    hashed.map_err(|PasswordTooLong| CallError::PasswordTooLong)
+    let from = call.caller.address;
+    let hashed = match old_hash {
+        Some(old_hash) => passwords.rehash(from, password, old_hash).await,
+        None => passwords.hash(from, password).await,
+    };
+    let hashed = hashed.map_err(|PasswordTooLong| CallError::PasswordTooLong)?;
+    // A hash may wait for seconds behind logins, and the client's access may have ended meanwhile.
+    call.context.read_barrier().await?;
+    Ok(hashed.into())
 }
 
 /// The auth state, as of the newest change acknowledged anywhere before the call.
