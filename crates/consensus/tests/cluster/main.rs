@@ -1,6 +1,7 @@
 //! Tests of members through their public interface: alone, and when they lose each other, their disks or their state.
 
 mod appends;
+mod auth_changes;
 mod autopilot;
 mod catch_up;
 mod catching_up;

@@ -87,6 +87,20 @@ impl User {
         self.auth().user_add(self.request(request)).await.map(drop)
     }
 
+    pub async fn delete_user(&self, name: &str) -> Result<(), Status> {
+        let request = pb::AuthUserDeleteRequest { name: name.to_owned() };
+        self.auth().user_delete(self.request(request)).await.map(drop)
+    }
+
+    pub async fn change_password(&self, name: &str, password: &str) -> Result<(), Status> {
+        let request = pb::AuthUserChangePasswordRequest {
+            name: name.to_owned(),
+            password: password.to_owned(),
+            ..Default::default()
+        };
+        self.auth().user_change_password(self.request(request)).await.map(drop)
+    }
+
     pub async fn add_role(&self, name: &str) -> Result<(), Status> {
         let request = pb::AuthRoleAddRequest { name: name.to_owned() };
         self.auth().role_add(self.request(request)).await.map(drop)

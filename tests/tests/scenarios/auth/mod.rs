@@ -3,8 +3,12 @@
 mod audit;
 mod changes;
 mod client;
+mod ended;
 mod external_jwt;
 mod hazards;
+mod methods;
+mod open_calls;
+mod outages;
 mod privileges;
 mod root_password;
 mod service;

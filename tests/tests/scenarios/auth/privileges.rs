@@ -1,83 +1,19 @@
 //! Privileges: every method with every privilege, against the table in the manual, and what a privilege must not reveal.
 
-use std::collections::BTreeSet;
-
-use bytes::{Buf, BufMut};
-use kvorum_client::{Client, Privilege, SnapshotFormat};
+use kvorum_client::{Privilege, SnapshotFormat};
 use kvorum_proto::admin::view_response::State;
 use kvorum_proto::admin::{self, MeasureRequest};
-use kvorum_proto::api::etcdserverpb::alarm_request::AlarmAction;
-use kvorum_proto::api::etcdserverpb::watch_request::RequestUnion;
-use kvorum_proto::api::etcdserverpb::{self as pb, AlarmType};
-use kvorum_proto::api::v3electionpb::{LeaderKey, ResignRequest};
+use kvorum_proto::api::etcdserverpb as pb;
 use kvorum_proto::peer::ClusterView;
-use kvorum_proto::{ADMIN_FILE_DESCRIPTOR_SET, FILE_DESCRIPTOR_SET};
 use kvorum_testkit::eventually;
-use prost::encoding::{DecodeContext, WireType};
-use prost::{DecodeError, Message};
-use protox::prost_reflect::DescriptorPool;
-use tonic::Status;
-use tonic::client::Grpc;
-use tonic_prost::ProstCodec;
+use prost::Message;
 
 use super::client::{User, denied, enable, members};
-
-const MANUAL: &str = include_str!("../../../../docs/operate/privileges.md");
+use super::methods::{self, Method, call, put_leased_key, rust_client};
 
 /// The columns of the manual's table.
 const COLUMNS: [Option<Privilege>; 4] =
     [None, Some(Privilege::Monitor), Some(Privilege::Maintain), Some(Privilege::Backup)];
-
-/// A lease with a key that no user of these tests may read.
-const LEASE: i64 = 7;
-
-/// A request of any type, already encoded.
-#[derive(Debug)]
-struct Encoded(Vec<u8>);
-
-impl Message for Encoded {
-    fn encode_raw(&self, buffer: &mut impl BufMut) {
-        buffer.put_slice(&self.0);
-    }
-
-    fn merge_field(
-        &mut self,
-        _: u32,
-        _: WireType,
-        _: &mut impl Buf,
-        _: DecodeContext,
-    ) -> Result<(), DecodeError> {
-        unreachable!("requests are not decoded here")
-    }
-
-    fn encoded_len(&self) -> usize {
-        self.0.len()
-    }
-
-    fn clear(&mut self) {
-        self.0.clear();
-    }
-}
-
-/// The first response of a call.
-async fn call<R: Message + Default + 'static>(
-    user: &User,
-    path: &str,
-    request: Vec<u8>,
-) -> Result<R, Status> {
-    let mut grpc = Grpc::new(user.endpoint.channel());
-    grpc.ready().await.unwrap();
-    let request = user.request(Encoded(request));
-    let responses =
-        grpc.server_streaming(request, path.parse().unwrap(), ProstCodec::default()).await;
-    Ok(responses?.into_inner().message().await?.expect("a call has a response"))
-}
-
-/// The Rust client with the token of a user.
-fn rust_client(user: &User) -> Client {
-    let client = Client::builder().endpoint(user.endpoint.url()).build().unwrap();
-    client.with_token(user.token.as_ref().unwrap()).unwrap()
-}
 
 /// Adds a user with a role of the same name, and logs it in.
 async fn user_with(root: &User, privilege: Option<Privilege>) -> User {
@@ -95,107 +31,34 @@ async fn user_with(root: &User, privilege: Option<Privilege>) -> User {
     root.sign_in(name).await.unwrap()
 }
 
-fn all_paths() -> BTreeSet<String> {
-    let health = ["Check", "Watch", "List"].map(|name| format!("/grpc.health.v1.Health/{name}"));
-    let mut paths = BTreeSet::from(health);
-    for descriptors in [FILE_DESCRIPTOR_SET, ADMIN_FILE_DESCRIPTOR_SET] {
-        for service in DescriptorPool::decode(descriptors).unwrap().services() {
-            paths.extend(
-                service.methods().map(|it| format!("/{}/{}", service.full_name(), it.name())),
-            );
-        }
-    }
-    paths
-}
-
-/// A valid request of a method, for a key, a lease or a user that is not the caller's. `row` tells the requests of `Alarm` apart.
-fn request_for(method: &str, row: &str) -> Vec<u8> {
-    let alarm = |action: AlarmAction, alarm: AlarmType| {
-        pb::AlarmRequest { action: action.into(), member_id: 0, alarm: alarm.into() }
-            .encode_to_vec()
-    };
-    let leader = Some(LeaderKey { name: "k".into(), key: "k/1".into(), rev: 2, lease: LEASE });
-    match method.split_once('/').unwrap() {
-        (_, "Alarm") if row.contains("disarm NOSPACE") => {
-            alarm(AlarmAction::Deactivate, AlarmType::Nospace)
-        }
-        (_, "Alarm") if row.contains("disarm CORRUPT") => {
-            alarm(AlarmAction::Deactivate, AlarmType::Corrupt)
-        }
-        (_, "Alarm") if row.contains("raise") => alarm(AlarmAction::Activate, AlarmType::Nospace),
-        ("KV", "Txn") => {
-            let compare = vec![pb::Compare { key: "k".into(), ..Default::default() }];
-            pb::TxnRequest { compare, ..Default::default() }.encode_to_vec()
-        }
-        ("Watch", _) => {
-            let create = pb::WatchCreateRequest { key: "k".into(), ..Default::default() };
-            pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) }
-                .encode_to_vec()
-        }
-        ("Lease", "LeaseRevoke" | "LeaseKeepAlive" | "LeaseTimeToLive") => {
-            pb::LeaseTimeToLiveRequest { id: LEASE, keys: true }.encode_to_vec()
-        }
-        ("Election", "Proclaim" | "Resign") => ResignRequest { leader }.encode_to_vec(),
-        ("KV", "Compact") => Vec::new(),
-        // The first field of these is a key or a name.
-        ("KV" | "Lock" | "Election", _) | (_, "Changes" | "UserGet" | "RoleGet") => {
-            pb::AuthUserGetRequest { name: "k".to_owned() }.encode_to_vec()
-        }
-        _ => Vec::new(),
-    }
-}
-
-/// True unless the member denies the request. An allowed request may fail for other reasons, as one without a backup location does.
-async fn is_allowed(user: &User, path: &str, request: Vec<u8>) -> bool {
-    let error = if path.ends_with(".Watch/Watch") {
-        call::<pb::WatchResponse>(user, path, request).await.unwrap().cancel_reason
-    } else {
-        call::<()>(user, path, request)
-            .await
-            .err()
-            .map(|status| status.message().to_owned())
-            .unwrap_or_default()
-    };
-    assert!(
-        !error.contains("invalid auth token") && !error.contains("unknown method"),
-        "{path}: {error}"
-    );
-    !error.contains("permission denied")
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn every_method_with_every_privilege_answers_as_the_manual_says() {
     let cluster = members(1).start().await;
     let root = enable(&cluster).await;
-    let grant = pb::LeaseGrantRequest { id: LEASE, ttl: 3600 }.encode_to_vec();
-    call::<()>(&root, "/etcdserverpb.Lease/LeaseGrant", grant).await.unwrap();
-    let put = pb::PutRequest { key: "k".into(), lease: LEASE, ..Default::default() };
-    root.endpoint.kv().put(root.request(put)).await.unwrap();
+    put_leased_key(&root).await;
     let mut users = Vec::new();
     for privilege in COLUMNS {
         users.push(user_with(&root, privilege).await);
     }
 
-    let paths = all_paths();
-    let mut called = BTreeSet::new();
-    let table = MANUAL.split_once("## Every method").unwrap().1;
-    for row in table.lines().filter(|line| line.starts_with("| `")) {
-        let cells: Vec<&str> =
-            row.split('|').map(str::trim).filter(|cell| !cell.is_empty()).collect();
-        for method in cells[0].split('`').skip(1).step_by(2).filter(|code| code.contains('/')) {
-            let path = paths.iter().find(|path| path.ends_with(&format!(".{method}")));
-            let path =
-                path.unwrap_or_else(|| panic!("the manual lists {method}, which does not exist"));
-            let mut answers = Vec::new();
-            for user in &users {
-                let is_allowed = is_allowed(user, path, request_for(method, row)).await;
-                answers.push(if is_allowed { "yes" } else { "no" });
-            }
-            assert_eq!(answers, cells[1..], "{method} in {row}");
-            called.insert(path.clone());
+    for method in methods::of_manual() {
+        let mut answers = Vec::new();
+        for user in &users {
+            answers.push(if is_allowed(user, &method).await { "yes" } else { "no" });
         }
+        assert_eq!(answers, method.answers, "{}", method.name);
     }
-    assert_eq!(called, paths, "the manual lacks a method");
+}
+
+/// True unless the member denies the request. An allowed request may fail for other reasons, as one without a backup location does.
+async fn is_allowed(user: &User, method: &Method) -> bool {
+    let error = method.error(user).await.unwrap_or_default();
+    assert!(
+        !error.contains("invalid auth token") && !error.contains("unknown method"),
+        "{}: {error}",
+        method.name
+    );
+    !error.contains("permission denied")
 }
 
 /// Writes a secret and compacts, twice, so that the member has the hashes of two adjacent revisions.

@@ -1,6 +1,9 @@
 //! Tokens, from their making to their end.
 
+use std::time::{Duration, SystemTime};
+
 use kvorum_proto::api::etcdserverpb as pb;
+use kvorum_testkit::eventually;
 use tonic::Code;
 
 use super::client::{enable, members, refused};
@@ -21,6 +24,41 @@ async fn a_token_is_valid_at_members_that_restarted_or_joined_after_it_was_made(
     cluster.kill(0);
     cluster.launch(0).await;
     assert_eq!(ada.at(cluster.endpoint(0)).get("app/a").await.unwrap().as_deref(), Some("2"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn simple_tokens_begin_and_end_at_every_member_whatever_its_wall_clock_shows() {
+    let mut cluster = members(3).with_clocks().start().await;
+    let hour = Duration::from_secs(60 * 60);
+    let root = enable(&cluster).await;
+    let earlier = root.sign_in("ada").await.unwrap();
+    for (member, wall_time) in [(1, SystemTime::now() - hour), (2, SystemTime::now() + hour)] {
+        cluster.stop(member).await;
+        cluster.set_wall_clock(member, wall_time);
+        cluster.launch(member).await;
+        let earlier = earlier.at(cluster.endpoint(member));
+        eventually("a read with the earlier token", async || earlier.get("app/a").await).await;
+    }
+    let mut unused = Vec::new();
+    for login in cluster.endpoints() {
+        let ada = root.at(login).sign_in("ada").await.unwrap();
+        for endpoint in cluster.endpoints() {
+            ada.at(endpoint).get("app/a").await.unwrap();
+        }
+        unused.push(ada.sign_in("ada").await.unwrap());
+    }
+    // A wall clock that stands still keeps no token alive.
+    (0..3).for_each(|member| cluster.set_wall_clock(member, SystemTime::now()));
+    cluster.leap(hour);
+    for (ada, endpoint) in unused.iter().zip(cluster.endpoints().into_iter().rev()) {
+        eventually("the end of the token", async || {
+            match ada.at(endpoint.clone()).get("app/a").await {
+                Err(error) if error.message() == INVALID => Ok(()),
+                other => Err(other),
+            }
+        })
+        .await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -42,6 +42,14 @@ impl Responses {
     pub async fn next(&mut self) -> pb::WatchResponse {
         self.0.message().await.unwrap().expect("the stream goes on")
     }
+
+    /// The reason for the end of the watcher, or the error of the whole call.
+    pub async fn end(&mut self) -> String {
+        match self.0.message().await {
+            Ok(response) => response.expect("the stream goes on").cancel_reason,
+            Err(status) => status.message().to_owned(),
+        }
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -30,12 +30,9 @@ pub(super) async fn doctor_says(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_quorum_a_password_opens_only_the_calls_of_a_recovery() {
+async fn without_a_quorum_a_password_opens_only_the_diagnosis() {
     let mut cluster = Cluster::of(3).as_processes().flags(["--bcrypt-cost=4"]).start().await;
-    let users = ["user add root:secret", "user add ada:hers", "user add cron:its"];
-    let nightly =
-        ["role add nightly", "role grant-privilege nightly backup", "user grant-role cron nightly"];
-    for line in [&users[..], &nightly, &["put key value", "auth enable"]].concat() {
+    for line in ["user add root:secret", "user add ada:hers", "put key value", "auth enable"] {
         assert_eq!(control(&cluster, 0, line).0, 0, "{line}");
     }
     cluster.kill(1);
@@ -43,12 +40,16 @@ async fn without_a_quorum_a_password_opens_only_the_calls_of_a_recovery() {
     let endpoints = cluster.client_urls();
     let (code, _) = doctor_says(&endpoints, &["--user=root:secret"], &["CRITICAL no-leader"]).await;
     assert_eq!(code, 2);
+    let said = control(&cluster, 0, "--user root:secret endpoint status");
+    assert!(said.0 == 0 && said.2.contains("asking without a quorum"), "{said:?}");
     let folder = tempfile::tempdir().unwrap();
-    let save = format!("snapshot save {}", folder.path().join("backup").display());
-    for line in ["endpoint status", &save] {
-        let said = control(&cluster, 0, &format!("--user root:secret {line}"));
-        assert!(said.0 == 0 && said.2.contains("asking without a quorum"), "{said:?}");
-    }
+    let file = folder.path().join("backup");
+    let said =
+        control(&cluster, 0, &format!("--user root:secret snapshot save {}", file.display()));
+    assert!(
+        said.0 != 0 && said.2.contains("kvorum snapshot salvage") && !file.exists(),
+        "{said:?}"
+    );
 
     let client = |user: &str, password: &str| {
         let mut config = Config::new([&endpoints[0]]);
@@ -58,7 +59,6 @@ async fn without_a_quorum_a_password_opens_only_the_calls_of_a_recovery() {
     let refusal = async |client: Client| client.diagnose().await.unwrap_err().etcd();
     assert_eq!(refusal(client("root", "wrong")).await, Some(EtcdError::AuthFailed));
     assert_eq!(refusal(client("ada", "hers")).await, Some(EtcdError::PermissionDenied));
-    client("cron", "its").snapshot().await.expect("the role has the privilege backup");
     let root = client("root", "secret").with_timeout(Duration::from_secs(1));
     root.member_list(false).await.expect_err("it needs a token");
 }
