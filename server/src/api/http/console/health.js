@@ -11,22 +11,27 @@ const CHART_SECONDS_MIN = 300;
 const CHART_SECONDS_MAX = 3600;
 
 let health_at = -Infinity;
-/** @type {string | undefined} */
-let refused_token;
+let is_refused = false;
 
 /** @type {(sample: Sample | undefined, field: string) => number} */
 const number = (sample, field) => Number(sample?.[field] || 0);
 
-/** @type {(page: Helpers, token: string) => Promise<void>} */
-export async function showHealth(page, token) {
-  if (performance.now() < health_at + HEALTH_INTERVAL_MILLIS || token === refused_token) return;
+/** Lets the next call of `showHealth` ask the member, for a new session. */
+export function resetHealth() {
+  health_at = -Infinity;
+  is_refused = false;
+}
+
+/** @param {Helpers} page */
+export async function showHealth(page) {
+  if (performance.now() < health_at + HEALTH_INTERVAL_MILLIS || is_refused) return;
   health_at = performance.now();
   try {
     await Promise.all([showFindings(page), showActivity(page)]);
   } catch (error) {
     health_at = -Infinity;
     if (!/permission denied/.test(String(error))) throw error;
-    refused_token = token;
+    is_refused = true;
     page.$("verdict").textContent = "Findings and charts need the privilege monitor or the role root.";
   }
 }

@@ -16,6 +16,7 @@ use crate::config::ConsoleAccess;
 const PAGE: &str = include_str!("page.html");
 const STYLE: &str = include_str!("page.css");
 const WORDS: &str = include_str!("words.js");
+const SESSION: &str = include_str!("session.js");
 const HEALTH: &str = include_str!("health.js");
 const USAGE: &str = include_str!("usage.js");
 const SCRIPT: &str = include_str!("page.js");
@@ -41,6 +42,7 @@ pub(super) fn answer(
         "" => ("text/html; charset=utf-8", PAGE),
         "page.css" => ("text/css; charset=utf-8", STYLE),
         "words.js" => ("text/javascript; charset=utf-8", WORDS),
+        "session.js" => ("text/javascript; charset=utf-8", SESSION),
         "health.js" => ("text/javascript; charset=utf-8", HEALTH),
         "usage.js" => ("text/javascript; charset=utf-8", USAGE),
         "page.js" => ("text/javascript; charset=utf-8", SCRIPT),
@@ -98,7 +100,7 @@ mod tests {
 
     #[test]
     fn the_page_is_small_and_loads_nothing_from_elsewhere() {
-        let files = [PAGE, STYLE, WORDS, HEALTH, USAGE, SCRIPT];
+        let files = [PAGE, STYLE, WORDS, SESSION, HEALTH, USAGE, SCRIPT];
         assert!(files.iter().map(|file| file.len()).sum::<usize>() < 200_000);
         for file in files {
             assert!(!file.contains("http:") && !file.contains("https:") && !file.contains("url("));

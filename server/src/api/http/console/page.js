@@ -1,5 +1,6 @@
 // The console: reads the member that serves it, by the JSON gateway, /metrics and /console/state.
-import { showHealth } from "./health.js";
+import { resetHealth, showHealth } from "./health.js";
+import { call, currentUser, logIn, logOut, read, refusal, sessions, stream } from "./session.js";
 import { showUsage } from "./usage.js";
 
 const KEYS_A_PAGE = 200;
@@ -12,36 +13,7 @@ const DAY_MILLIS = 86_400_000;
 const MEMBERS = "cluster/member/list";
 
 const $ = (id) => document.getElementById(id);
-let token = "";
 let may_write = false;
-
-// ---- Talking to the member ----
-
-// What the browser says of a lost connection differs, and helps nobody.
-async function answered(promise) {
-  try {
-    return await promise;
-  } catch (error) {
-    throw error.name === "AbortError" ? error : new Error("This member does not answer. What is shown may be old.");
-  }
-}
-
-// Sends a request, or several for a stream.
-async function call(path, request = {}, signal = undefined) {
-  const headers = token ? { Authorization: token } : {};
-  const body = [request].flat().map((one) => JSON.stringify(one)).join("");
-  const response = await answered(fetch("/v3/" + path, { method: "POST", headers, body, signal }));
-  if (response.ok && path === "watch") return response;
-  if (response.ok) return answered(response.json());
-  const answer = await response.json().catch(() => ({}));
-  const message = answer.message || `the member answers ${response.status}`;
-  if (/user name is empty|invalid auth token/.test(message)) {
-    $("login").hidden = false;
-    $("user").focus();
-    throw new DOMException(message, "AbortError");
-  }
-  throw new Error(message);
-}
 
 // Runs something that the user asked for, and shows its error. What is repeated leaves the last error until it succeeds.
 async function attempt(work, is_repeated = false) {
@@ -56,17 +28,12 @@ async function attempt(work, is_repeated = false) {
   }
 }
 
-$("login").addEventListener("submit", (event) => {
-  event.preventDefault();
-  attempt(async () => {
-    token = "";
-    const answer = await call("auth/authenticate", { name: $("user").value, password: $("password").value });
-    token = answer.token;
-    $("login").hidden = true;
-    $("password").value = "";
-    await open();
+function onSubmit(form, action) {
+  $(form).addEventListener("submit", (event) => {
+    event.preventDefault();
+    action();
   });
-});
+}
 
 // ---- Building the page: users' text is always a text node ----
 
@@ -127,9 +94,8 @@ let before;
 // Asks only for what the member knows itself, so that the page also works without a leader.
 async function showCluster() {
   const answers = [call(MEMBERS, { linearizable: false }), call("maintenance/status")];
-  const pages = [fetch("/console/state"), fetch("/version"), fetch("/metrics", { headers: { Accept: "text/plain" } })];
-  const [[{ members }, status], found] = await Promise.all([Promise.all(answers), answered(Promise.all(pages))]);
-  const [state, version, metrics] = await Promise.all([found[0].json(), found[1].json(), found[2].text()]);
+  const pages = [read("/console/state").then(JSON.parse), read("/version").then(JSON.parse), read("/metrics")];
+  const [{ members }, status, state, version, metrics] = await Promise.all([...answers, ...pages]);
   $("leaderless").hidden = Boolean(state.leader);
   showMembers(members, state);
   showAlarms(members, metrics);
@@ -141,7 +107,7 @@ async function showCluster() {
     ["Version", `kvorum ${version.kvorum}, speaks etcd ${status.version}`],
   ]);
   showCalls(metrics);
-  await showHealth(helpers, token);
+  await showHealth(helpers);
 }
 
 function showMembers(members, state) {
@@ -387,32 +353,6 @@ function cellsOf({ type, kv }) {
   return [kv.mod_revision, type === "DELETE" ? "deleted" : Number(kv.version) === 1 ? "created" : "changed", value];
 }
 
-// Why a watch was cancelled, without the prefix that Go's clients need.
-function refusal({ cancel_reason: reason }) {
-  return new Error((reason || "The watch has ended.").replace(/^rpc error: code = \w+ desc = /, ""));
-}
-
-// The responses of a stream, one in each line.
-async function* answersOf(response) {
-  const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
-  let rest = "";
-  try {
-    for (;;) {
-      const { value, done } = await answered(reader.read());
-      if (done) return;
-      const lines = (rest + value).split("\n");
-      rest = lines.pop();
-      for (const line of lines.filter(Boolean)) {
-        const { result, error } = JSON.parse(line);
-        if (error) throw new Error(error.message);
-        yield result;
-      }
-    }
-  } finally {
-    reader.cancel().catch(() => {});
-  }
-}
-
 // The bytes of a name that begins with the folder as it is shown: it may be no UTF-8.
 function named(text) {
   const folder = shown(prefix);
@@ -468,24 +408,23 @@ function cancel() {
   else $("key").hidden = true;
 }
 
-$("search").addEventListener("submit", (event) => {
-  event.preventDefault();
-  attempt(search);
-});
-$("edit").addEventListener("submit", (event) => {
-  event.preventDefault();
-  attempt(save);
-});
-$("more").addEventListener("click", () => attempt(showMore));
-$("history").addEventListener("click", () => attempt(showHistory));
-$("change").addEventListener("click", () => edit(new TextDecoder("utf-8", { ignoreBOM: true }).decode(bytesOf(selected.kv.value))));
-$("delete").addEventListener("click", () => attempt(remove));
-$("cancel").addEventListener("click", cancel);
-$("add").addEventListener("click", addKey);
+function listenToKeys() {
+  onSubmit("search", () => attempt(search));
+  onSubmit("edit", () => attempt(save));
+  $("more").addEventListener("click", () => attempt(showMore));
+  $("history").addEventListener("click", () => attempt(showHistory));
+  $("change").addEventListener("click", () => edit(new TextDecoder("utf-8", { ignoreBOM: true }).decode(bytesOf(selected.kv.value))));
+  $("delete").addEventListener("click", () => attempt(remove));
+  $("cancel").addEventListener("click", cancel);
+  $("add").addEventListener("click", addKey);
+}
 
 // ---- Watch ----
 
 let following;
+
+// The reason why a watch was cancelled, without the prefix that Go's clients need.
+const cancelReason = ({ cancel_reason: reason }) => (reason || "The watch has ended.").replace(/^rpc error: code = \w+ desc = /, "");
 
 async function follow() {
   const watched = utf8($("watched").value);
@@ -497,8 +436,8 @@ async function follow() {
   const create_request = { key: base64Of(first), range_end: base64Of(endOf(watched)) };
   let seen = 0;
   try {
-    for await (const answer of answersOf(await call("watch", { create_request }, own.signal))) {
-      if (answer.canceled) throw refusal(answer);
+    for await (const answer of stream("watch", { create_request }, own.signal)) {
+      if (answer.canceled) throw refusal(cancelReason(answer));
       const body = $("events").tBodies[0];
       for (const event of answer.events || []) {
         const [revision, change, value] = cellsOf(event);
@@ -520,12 +459,6 @@ function unfollow() {
   following = undefined;
   $("start").textContent = "Watch";
 }
-
-$("follow").addEventListener("submit", (event) => {
-  event.preventDefault();
-  if (following) unfollow();
-  else attempt(follow);
-});
 
 // ---- Leases ----
 
@@ -567,6 +500,7 @@ function visit(kind, bytes, at = place().at) {
 }
 
 async function open() {
+  if (!$("login").hidden) return;
   const { name } = place();
   for (const link of document.querySelectorAll("nav a")) {
     if (link.hash.startsWith("#" + name)) link.setAttribute("aria-current", "page");
@@ -585,6 +519,51 @@ async function repeat() {
   setTimeout(repeat, INTERVAL_MILLIS);
 }
 
+// ---- Sessions ----
+
+// The views as they are before anything is shown. Each session gets a copy, so no view can keep anything of the last one.
+const EMPTY_VIEWS = document.querySelector("main").cloneNode(true);
+
+// The user who was logged in last. The address may name a key of theirs.
+let last_user;
+
+function resetViews() {
+  document.querySelector("main").replaceWith(EMPTY_VIEWS.cloneNode(true));
+  before = prefix = next = selected = past = following = undefined;
+  resetHealth();
+  $("error").replaceChildren();
+  $("error").hidden = true;
+  $("keys-link").hash = "keys";
+  $("add").hidden = !may_write;
+  listenToKeys();
+  onSubmit("follow", () => (following ? unfollow() : attempt(follow)));
+}
+
+const resetAddress = () => history.replaceState(null, "", location.pathname);
+
+// A user whose token has expired returns to the same address after the login. Another user does not.
+sessions.addEventListener("change", () => {
+  const user = currentUser();
+  resetViews();
+  if (user && last_user && user !== last_user) resetAddress();
+  last_user = user ?? last_user;
+  $("account-name").textContent = user ?? "";
+  $("account").hidden = !user;
+  $("login").reset();
+  $("login").hidden = Boolean(user);
+  if (user) attempt(open);
+  else $("user").focus();
+});
+
+onSubmit("login", () => attempt(() => logIn($("user").value, $("password").value)));
+
+$("logout").addEventListener("click", () => {
+  logOut();
+  last_user = undefined;
+  resetAddress();
+});
+
+resetViews();
 attempt(async () => {
   may_write = (await (await fetch("/console/state")).json()).may_write;
   $("add").hidden = !may_write;
