@@ -18,17 +18,47 @@ use kvorum_proto::wire::{
 use kvorum_types::LeaseId;
 use prost::{DecodeError, Message};
 
+use super::effect::{Branch, Operation};
 use crate::config::RequestKind;
 
 /// Maximum number of keys that are recorded of a request. Further ones are only counted.
-const KEYS_MAX: usize = 1000;
+pub(super) const KEYS_MAX: usize = 1000;
+
+/// The names of methods that change nothing, beside those that end in `Get`, `List` or `Status`.
+const READING_METHODS: [&str; 19] = [
+    "LeaseTimeToLive",
+    "LeaseLeases",
+    "Leader",
+    "Observe",
+    "Hash",
+    "HashKV",
+    "Snapshot",
+    "Increment",
+    "Measure",
+    "ListQuotas",
+    "Count",
+    "Diagnose",
+    "Activity",
+    "View",
+    "Details",
+    "Stats",
+    "GetPolicy",
+    "Compare",
+    "Defragmentation",
+];
 
 /// The fields of a request for its line.
 #[derive(Debug, Default)]
 pub(super) struct Content {
-    /// Keys that it writes, and keys that it reads. The first ones come first in the line, which may have no space for all.
+    /// Keys that it writes, keys that it reads, and keys in branches that did not run. They are in this order in the line,
+    /// which may have no space for all.
     writes: Vec<KeyUse>,
     reads: Vec<KeyUse>,
+    skipped: Vec<KeyUse>,
+    /// True if it asks for a write of a key, in any branch.
+    has_write: bool,
+    /// The branch of the outermost transaction that ran: true for `success`.
+    pub(super) succeeded: Option<bool>,
     /// Number of keys, with those that were not recorded.
     key_count: usize,
     pub(super) lease: Option<LeaseId>,
@@ -46,6 +76,25 @@ pub(super) struct KeyUse {
     pub(super) action: &'static str,
     pub(super) key: Bytes,
     pub(super) range_end: Bytes,
+    pub(super) result: KeyResult,
+}
+
+/// The result of an operation in a transaction, as far as its line reports one.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum KeyResult {
+    Unreported,
+    /// The operation is in a branch that did not run.
+    Skipped,
+    Deleted(i64),
+}
+
+/// The part that a transaction, or one of its branches, has had in an applied request.
+#[derive(Clone, Copy)]
+enum Execution<'a> {
+    /// The request has no reply.
+    Unknown,
+    Skipped,
+    Ran(&'a Branch),
 }
 
 /// The kind of a method's requests; `None` for those that get no line. A transaction counts as a write until its content is
@@ -68,14 +117,32 @@ pub(super) fn kind(method: &str) -> Option<RequestKind> {
     })
 }
 
+/// True if a request may change keys, leases, users, members or settings. A method that is not known to only read may.
+pub(super) fn may_change(method: &str, content: &Content) -> bool {
+    let name = method.rsplit('/').next().unwrap_or(method);
+    match kind(method) {
+        Some(RequestKind::Write) => name != "Txn" || !content.only_reads(),
+        Some(RequestKind::Lease | RequestKind::Lock | RequestKind::Auth | RequestKind::Admin) => {
+            let is_lookup = ["Get", "List", "Status"].iter().any(|suffix| name.ends_with(suffix));
+            !is_lookup && !READING_METHODS.contains(&name)
+        }
+        _ => false,
+    }
+}
+
 impl Content {
     /// Reads a request. One that cannot be decoded names nothing. `leases` are those at its arrival, for the keys that it
-    /// deletes with a lease.
-    pub(super) fn of(method: &str, request: &Bytes, leases: Option<&LeaseView>) -> Content {
+    /// would delete with a lease. `branches` are those that ran, if it is a transaction that was applied.
+    pub(super) fn of(
+        method: &str,
+        request: &Bytes,
+        leases: Option<&LeaseView>,
+        branches: &[Branch],
+    ) -> Content {
         let (service, name) =
             method.trim_start_matches('/').split_once('/').unwrap_or((method, ""));
         let read = match service {
-            "etcdserverpb.KV" | "kvorum.admin.v1.History" => of_keys(name, request),
+            "etcdserverpb.KV" | "kvorum.admin.v1.History" => of_keys(name, request, branches),
             // A new watcher is checked and logged as a request to read its range.
             "etcdserverpb.Watch" => decode(request)
                 .map(|range: RangeRequest| Content::of_key("watch", range.key, range.range_end)),
@@ -90,14 +157,27 @@ impl Content {
         read.unwrap_or_default()
     }
 
-    /// True if the request writes no key.
+    /// A revoke of `lease` that deletes `key_count` keys, which begin with `keys`.
+    pub(super) fn of_revoke(
+        lease: Option<LeaseId>,
+        keys: impl IntoIterator<Item = Bytes>,
+        key_count: usize,
+    ) -> Content {
+        let mut content = Content { lease, ..Content::default() };
+        for key in keys.into_iter().take(KEYS_MAX) {
+            content.add_key("delete", key, Bytes::new(), KeyResult::Unreported);
+        }
+        Content { key_count, ..content }
+    }
+
+    /// True if the request asks for no write of a key.
     pub(super) fn only_reads(&self) -> bool {
-        self.writes.is_empty()
+        !self.has_write
     }
 
     /// The keys that were recorded.
     pub(super) fn keys(&self) -> impl Iterator<Item = &KeyUse> {
-        self.writes.iter().chain(&self.reads)
+        self.writes.iter().chain(&self.reads).chain(&self.skipped)
     }
 
     /// Number of keys in the request.
@@ -106,18 +186,29 @@ impl Content {
     }
 
     /// Adds a key, or a range.
-    pub(super) fn add_key(&mut self, action: &'static str, key: Bytes, range_end: Bytes) {
+    pub(super) fn add_key(
+        &mut self,
+        action: &'static str,
+        key: Bytes,
+        range_end: Bytes,
+        result: KeyResult,
+    ) {
         self.key_count += 1;
         let is_read = matches!(action, "read" | "compare" | "watch");
-        let keys = if is_read { &mut self.reads } else { &mut self.writes };
+        self.has_write |= !is_read;
+        let keys = match result {
+            KeyResult::Skipped => &mut self.skipped,
+            _ if is_read => &mut self.reads,
+            _ => &mut self.writes,
+        };
         if keys.len() < KEYS_MAX {
-            keys.push(KeyUse { action, key, range_end });
+            keys.push(KeyUse { action, key, range_end, result });
         }
     }
 
     fn of_key(action: &'static str, key: Bytes, range_end: Bytes) -> Content {
         let mut content = Content::default();
-        content.add_key(action, key, range_end);
+        content.add_key(action, key, range_end, KeyResult::Unreported);
         content
     }
 
@@ -134,31 +225,69 @@ impl Content {
         self
     }
 
-    /// Adds the keys of a transaction, of both branches and of nested transactions.
-    fn add_txn(&mut self, txn: &TxnRequest) {
+    /// Adds the keys of a transaction, of both branches and of nested transactions. `branches` are those that ran.
+    fn add_txn(&mut self, txn: &TxnRequest, branches: &[Branch]) {
         // The client chooses how deep transactions nest, so this does not recurse.
-        let mut open = vec![txn];
-        while let Some(txn) = open.pop() {
+        let mut open = vec![(txn, branches.first().map_or(Execution::Unknown, Execution::Ran))];
+        while let Some((txn, execution)) = open.pop() {
+            let result = execution.key_result(None);
             for compare in &txn.compare {
-                self.add_key("compare", compare.key.clone(), compare.range_end.clone());
+                self.add_key("compare", compare.key.clone(), compare.range_end.clone(), result);
             }
-            for operation in txn.success.iter().chain(&txn.failure) {
-                match &operation.request {
-                    Some(Request::RequestRange(RangeRequest { key, range_end, .. })) => {
-                        self.add_key("read", key.clone(), range_end.clone());
-                    }
-                    Some(Request::RequestPut(PutRequest { key, .. })) => {
-                        self.add_key("put", key.clone(), Bytes::new());
-                    }
-                    Some(Request::RequestDeleteRange(DeleteRangeRequest {
-                        key,
-                        range_end,
-                        ..
-                    })) => self.add_key("delete", key.clone(), range_end.clone()),
-                    Some(Request::RequestTxn(nested)) => open.push(nested),
-                    None => {}
+            for (operations, is_success) in [(&txn.success, true), (&txn.failure, false)] {
+                let execution = execution.of_branch(is_success);
+                for (index, operation) in operations.iter().enumerate() {
+                    let (action, key, range_end) = match &operation.request {
+                        Some(Request::RequestRange(range)) => {
+                            ("read", &range.key, range.range_end.clone())
+                        }
+                        Some(Request::RequestPut(put)) => ("put", &put.key, Bytes::new()),
+                        Some(Request::RequestDeleteRange(delete)) => {
+                            ("delete", &delete.key, delete.range_end.clone())
+                        }
+                        Some(Request::RequestTxn(nested)) => {
+                            open.push((nested, execution.of_nested(index, branches)));
+                            continue;
+                        }
+                        None => continue,
+                    };
+                    let result = execution.key_result(execution.operation(index));
+                    self.add_key(action, key.clone(), range_end, result);
                 }
             }
+        }
+        self.succeeded = branches.first().map(|branch| branch.succeeded);
+    }
+}
+
+impl<'a> Execution<'a> {
+    /// The execution of one of this transaction's two branches.
+    fn of_branch(self, is_success: bool) -> Execution<'a> {
+        match self {
+            Execution::Ran(branch) if branch.succeeded != is_success => Execution::Skipped,
+            _ => self,
+        }
+    }
+
+    /// The execution of the transaction that is operation `index` of this branch.
+    fn of_nested(self, index: usize, branches: &'a [Branch]) -> Execution<'a> {
+        match (self, self.operation(index)) {
+            (Execution::Skipped, _) => Execution::Skipped,
+            (_, Some(Operation::Txn { branch })) => Execution::Ran(&branches[branch]),
+            _ => Execution::Unknown,
+        }
+    }
+
+    fn operation(self, index: usize) -> Option<Operation> {
+        let Execution::Ran(branch) = self else { return None };
+        branch.operations.get(index).copied()
+    }
+
+    fn key_result(self, operation: Option<Operation>) -> KeyResult {
+        match (self, operation) {
+            (Execution::Skipped, _) => KeyResult::Skipped,
+            (_, Some(Operation::Delete { deleted_count })) => KeyResult::Deleted(deleted_count),
+            _ => KeyResult::Unreported,
         }
     }
 }
@@ -167,7 +296,7 @@ fn decode<M: Message + Default>(request: &Bytes) -> Result<M, DecodeError> {
     M::decode(request.clone())
 }
 
-fn of_keys(method: &str, request: &Bytes) -> Result<Content, DecodeError> {
+fn of_keys(method: &str, request: &Bytes, branches: &[Branch]) -> Result<Content, DecodeError> {
     Ok(match method {
         "Range" | "RangeStream" => {
             let RangeRequest { key, range_end, .. } = decode(request)?;
@@ -184,7 +313,7 @@ fn of_keys(method: &str, request: &Bytes) -> Result<Content, DecodeError> {
         }
         "Txn" => {
             let mut content = Content::default();
-            content.add_txn(&decode(request)?);
+            content.add_txn(&decode(request)?, branches);
             content
         }
         "Compact" => {
@@ -203,17 +332,10 @@ fn of_lease(
     Ok(match method {
         "LeaseGrant" => Content::default().with_lease(decode::<LeaseGrantRequest>(request)?.id),
         "LeaseRevoke" => {
-            let LeaseRevokeRequest { id } = decode(request)?;
-            let mut content = Content::default().with_lease(id);
-            let keys = leases.into_iter().flat_map(|leases| leases.keys(LeaseId(id)));
-            for (index, key) in keys.enumerate() {
-                if index < KEYS_MAX {
-                    content.add_key("delete", Bytes::copy_from_slice(key), Bytes::new());
-                } else {
-                    content.key_count += 1;
-                }
-            }
-            content
+            let lease = LeaseId(decode::<LeaseRevokeRequest>(request)?.id);
+            let keys = || leases.into_iter().flat_map(|leases| leases.keys(lease));
+            let named = Some(lease).filter(|lease| *lease != LeaseId::NONE);
+            Content::of_revoke(named, keys().map(Bytes::copy_from_slice), keys().count())
         }
         "LeaseKeepAlive" => {
             Content::default().with_lease(decode::<pb::LeaseKeepAliveRequest>(request)?.id)
@@ -333,7 +455,7 @@ mod tests {
     const SECRET: &str = "secret";
 
     fn content(method: &str, message: &impl Message) -> Content {
-        Content::of(method, &message.encode_to_vec().into(), None)
+        Content::of(method, &message.encode_to_vec().into(), None, &[])
     }
 
     /// The keys of a request: `action key..range_end`.
@@ -394,7 +516,7 @@ mod tests {
         }
         let request = Bytes::from(LeaseRevokeRequest { id: 7 }.encode_to_vec());
         let method = "/etcdserverpb.Lease/LeaseRevoke";
-        let revoked = Content::of(method, &request, Some(&leases.view()));
+        let revoked = Content::of(method, &request, Some(&leases.view()), &[]);
         assert_eq!(revoked.lease, Some(LeaseId(7)));
         assert_eq!((keys(&revoked).len(), revoked.key_count()), (KEYS_MAX, KEYS_MAX + 5));
         assert_eq!(keys(&revoked)[0], "delete 0000..");
@@ -444,6 +566,30 @@ mod tests {
     }
 
     #[test]
+    fn only_requests_that_ask_for_a_change_may_make_one() {
+        let writing = TxnRequest {
+            failure: vec![operation(Request::RequestPut(put()))],
+            ..TxnRequest::default()
+        };
+        let txn = "/etcdserverpb.KV/Txn";
+        assert!(may_change(txn, &content(txn, &writing)));
+        for (method, expected) in [
+            (txn, false),
+            ("/etcdserverpb.KV/Range", false),
+            ("/etcdserverpb.KV/Compact", true),
+            ("/etcdserverpb.Lease/LeaseLeases", false),
+            ("/etcdserverpb.Lease/LeaseRevoke", true),
+            ("/v3electionpb.Election/Leader", false),
+            ("/etcdserverpb.Maintenance/MoveLeader", true),
+            ("/etcdserverpb.Auth/UserGet", false),
+            ("/etcdserverpb.Auth/UserDelete", true),
+            ("/kvorum.admin.v1.Any/Thing", true),
+        ] {
+            assert_eq!(may_change(method, &Content::default()), expected, "{method}");
+        }
+    }
+
+    #[test]
     fn every_request_but_health_checks_has_a_kind() {
         for (method, expected) in [
             ("/etcdserverpb.KV/RangeStream", Some(RequestKind::Read)),
@@ -459,7 +605,7 @@ mod tests {
         }
         // Bytes that are no message name nothing.
         assert_eq!(
-            Content::of("/etcdserverpb.KV/Put", &Bytes::from_static(&[9]), None).key_count(),
+            Content::of("/etcdserverpb.KV/Put", &Bytes::from_static(&[9]), None, &[]).key_count(),
             0
         );
     }

@@ -6,7 +6,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use chrono::{SecondsFormat, Utc};
 use serde_json::Value;
 
-use super::content::{Content, KeyUse};
+use super::content::{Content, KeyResult, KeyUse};
 use crate::telemetry::printable;
 
 /// Maximum length of a key in a line. Longer ones are written as hashes.
@@ -73,6 +73,11 @@ impl Line {
         if !key.range_end.is_empty() {
             self.add_name("range_end", &key.range_end, are_hashed && *key.range_end != *NO_END);
         }
+        match key.result {
+            KeyResult::Unreported => {}
+            KeyResult::Skipped => self.add("skipped", true),
+            KeyResult::Deleted(count) => self.add("deleted", count),
+        }
         self.0.push('}');
     }
 
@@ -103,7 +108,8 @@ mod tests {
     fn line_of(keys: &[(&'static str, Vec<u8>, &'static [u8])], are_hashed: bool) -> Value {
         let mut content = Content::default();
         for (action, key, range_end) in keys {
-            content.add_key(action, key.clone().into(), Bytes::from_static(range_end));
+            let range_end = Bytes::from_static(range_end);
+            content.add_key(action, key.clone().into(), range_end, KeyResult::Unreported);
         }
         let mut line = Line::new();
         line.add_keys(&content, are_hashed);

@@ -12,7 +12,9 @@ use kvorum_peer::CoreMember;
 use kvorum_types::MemberId;
 
 use super::content::{Content, kind};
+use super::effect::Effect;
 use super::line::Line;
+use super::outcome::{End, Outcome};
 use crate::api::auth::{Authenticator, Credentials, Name};
 use crate::config::{AuditOptions, RequestKind};
 use crate::telemetry::logging::{LineFile, LineSink, LineWriter};
@@ -32,7 +34,7 @@ pub(crate) struct AuditLog {
 }
 
 /// A request that has ended.
-pub(super) struct EndedRequest<'a> {
+pub(super) struct EndedRequest {
     pub(super) method: &'static str,
     pub(super) content: Content,
     /// The address of its client; `None` for a Unix socket.
@@ -40,10 +42,9 @@ pub(super) struct EndedRequest<'a> {
     /// The user that sent it, under the auth state that it was checked against.
     pub(super) user: Option<Name>,
     pub(super) auth_state: Arc<AuthState>,
-    pub(super) outcome: &'static str,
-    pub(super) error: Option<&'a str>,
-    /// The reason why its external identity was refused, which the error does not tell.
-    pub(super) reason: Option<String>,
+    pub(super) outcome: Outcome,
+    pub(super) end: End,
+    pub(super) effect: Effect,
 }
 
 impl AuditLog {
@@ -75,9 +76,8 @@ impl AuditLog {
     }
 
     /// Writes the line of a request, unless the settings leave it out.
-    pub(super) fn write(&self, ended: &EndedRequest<'_>) {
-        let EndedRequest { method, content, from, user, auth_state, outcome, error, reason } =
-            ended;
+    pub(super) fn write(&self, ended: &EndedRequest) {
+        let EndedRequest { method, content, from, user, auth_state, outcome, end, effect } = ended;
 
         // A transaction that changes nothing counts as a read.
         let kind = match kind(method) {
@@ -115,9 +115,19 @@ impl AuditLog {
         }
         line.add("kind", kind.name());
         line.add("method", method.trim_start_matches('/'));
-        line.add("outcome", *outcome);
-        line.add_text("error", *error);
-        line.add_text("reason", reason.as_deref());
+        line.add("outcome", outcome.name());
+        line.add_text("error", end.error().as_deref());
+        line.add_text("reason", end.reason().as_deref());
+        // The manual's search for a revision relies on a comma after it, so the keys follow.
+        if let Some(revision) = effect.revision {
+            line.add("revision", revision);
+        }
+        if let Some(succeeded) = content.succeeded {
+            line.add("branch", if succeeded { "success" } else { "failure" });
+        }
+        if let Some(count) = effect.deleted_count {
+            line.add("deleted", count);
+        }
         line.add_keys(content, options.hash_keys);
         if let Some(lease) = content.lease {
             line.add("lease", lease.to_string());

@@ -7,10 +7,14 @@ use std::thread;
 use bytes::Bytes;
 use kvorum_auth::AuthState;
 use kvorum_lease::LeaseView;
-use kvorum_proto::errors::EtcdError;
+use kvorum_mvcc::{Read, View};
+use tokio::task::spawn_blocking;
 
-use super::content::Content;
+use super::content::{Content, may_change};
+use super::effect::{Applied, Effect, Recorder, decode_reply};
 use super::log::{AuditLog, EndedRequest};
+use super::outcome::{End, Outcome, Progress};
+use super::revoke::{self, DeletedKeys};
 use crate::api::auth::{Credentials, Name};
 use crate::api::errors::CallError;
 
@@ -29,11 +33,18 @@ struct Open {
     credentials: Credentials,
     from: Option<IpAddr>,
     message: OnceLock<Bytes>,
-    /// The leases when the message arrived, if it deletes the keys of one.
-    leases: OnceLock<LeaseView>,
+    /// The state when the message arrived, if it revokes a lease.
+    arrival: OnceLock<Arrival>,
     /// Set once the request was permitted: the user, and the auth state that allows it.
     permitted: OnceLock<Option<(Name, Arc<AuthState>)>>,
+    recorder: Recorder,
     has_ended: bool,
+}
+
+/// The state of this member when a lease revoke arrived.
+struct Arrival {
+    revision: i64,
+    leases: LeaseView,
 }
 
 impl Audited {
@@ -51,8 +62,9 @@ impl Audited {
                 credentials,
                 from,
                 message: OnceLock::new(),
-                leases: OnceLock::new(),
+                arrival: OnceLock::new(),
                 permitted: OnceLock::new(),
+                recorder: Recorder::enabled(),
                 has_ended: false,
             })
         }))
@@ -63,7 +75,11 @@ impl Audited {
         let Some(open) = &self.0 else { return };
         open.message.get_or_init(message);
         if open.method == LEASE_REVOKE {
-            open.leases.get_or_init(|| open.log.reader.leases());
+            let reader = &open.log.reader;
+            open.arrival.get_or_init(|| Arrival {
+                revision: reader.store().revision(),
+                leases: reader.leases(),
+            });
         }
     }
 
@@ -74,71 +90,97 @@ impl Audited {
         }
     }
 
+    /// The recorder to which the request's handler gives the replies of its writes.
+    pub(crate) fn recorder(&self) -> Recorder {
+        self.0.as_ref().map(|open| open.recorder.clone()).unwrap_or_default()
+    }
+
+    /// Records the response of the etcd to which a live migration has passed the request on.
+    pub(crate) fn relayed(&self, response: &Bytes) {
+        if let Some(open) = &self.0
+            && let Some(reply) = decode_reply(open.method, response)
+        {
+            open.recorder.record(&reply);
+        }
+    }
+
     /// Writes the line of a request that was answered.
     pub(crate) fn end(mut self, error: Option<&CallError>) {
         if let Some(open) = &mut self.0 {
-            let outcome = match error {
-                None => "allowed",
-                Some(error) if open.permitted.get().is_none() || is_denial(error) => "denied",
-                Some(_) => "failed",
-            };
-            open.end(outcome, error);
+            open.end(error.cloned().map_or(End::Answered, End::Error));
         }
     }
 }
 
 impl Open {
-    fn end(&mut self, outcome: &'static str, error: Option<&CallError>) {
+    fn end(&mut self, end: End) {
         self.has_ended = true;
         let Some(message) = self.message.get() else { return };
+        let (effect, header_revision) = match self.recorder.take() {
+            Some(Applied::Known(effect)) => (effect, None),
+            Some(Applied::LeaseRevoke { header_revision }) => {
+                (Effect::default(), Some(header_revision))
+            }
+            None => (Effect::default(), None),
+        };
+        let arrival = self.arrival.get();
+        let leases = arrival.map(|arrival| &arrival.leases);
+        let content = Content::of(self.method, message, leases, &effect.branches);
+        let progress = Progress {
+            is_permitted: self.permitted.get().is_some(),
+            is_change_pending: may_change(self.method, &content) && effect.revision.is_none(),
+        };
+        let outcome = Outcome::of(&end, progress);
+
         let (user, auth_state) = self.permitted.take().flatten().unzip();
         let auth_state = auth_state.unwrap_or_else(|| self.log.reader.auth().state());
         // A denied request has no permit, and may have a token that has ended.
         let user = user.or_else(|| self.log.user(&self.credentials, &auth_state));
-        let content = Content::of(self.method, message, self.leases.get());
-        let reason = error.and_then(|error| match original(error) {
-            CallError::Unidentified(refusal) => Some(refusal.to_string()),
-            _ => None,
-        });
-        let error = error.map(ToString::to_string);
-        self.log.write(&EndedRequest {
-            method: self.method,
-            content,
-            from: self.from,
-            user,
-            auth_state,
-            outcome,
-            error: error.as_deref(),
-            reason,
-        });
+        let Open { method, from, .. } = *self;
+        let ended = EndedRequest { method, content, from, user, auth_state, outcome, end, effect };
+        match arrival.zip(header_revision) {
+            Some((arrival, revision)) => end_revoke(&self.log, ended, arrival, revision),
+            None => self.log.write(&ended),
+        }
     }
 }
 
 impl Drop for Open {
     fn drop(&mut self) {
         if !self.has_ended {
-            self.end(if thread::panicking() { "failed" } else { "canceled" }, None);
+            self.end(if thread::panicking() { End::Panicked } else { End::ClientGone });
         }
     }
 }
 
-/// The error of the service behind a lock or an election, or else the error itself.
-fn original(error: &CallError) -> &CallError {
-    if let CallError::Relayed(original) = error { original } else { error }
+/// Writes the line of a lease revoke that was applied, and has `revision` in its header.
+fn end_revoke(log: &Arc<AuditLog>, mut ended: EndedRequest, arrival: &Arrival, revision: i64) {
+    if revision <= arrival.revision {
+        set_deleted(&mut ended, DeletedKeys::default(), revision);
+        log.write(&ended);
+        return;
+    }
+    let view = log.reader.store().view();
+    let log = log.clone();
+    // The answer does not wait for this, because the deleted keys may have to be read from the disk.
+    spawn_blocking(move || {
+        match find_deleted(&view, &ended.content, revision) {
+            Some(deleted) => set_deleted(&mut ended, deleted, revision),
+            None => ended.outcome = Outcome::Unknown,
+        }
+        log.write(&ended);
+    });
 }
 
-/// True for errors that tell a client that it may not do something, also when the request is applied.
-fn is_denial(error: &CallError) -> bool {
-    matches!(
-        original(error),
-        CallError::NoPasswordUser
-            | CallError::Unidentified(_)
-            | CallError::Etcd(
-                EtcdError::PermissionDenied
-                    | EtcdError::AuthFailed
-                    | EtcdError::AuthOldRevision
-                    | EtcdError::InvalidAuthToken
-                    | EtcdError::UserEmpty
-            )
-    )
+/// The keys that a revoke has deleted. `None` if its revision is compacted already, or has yet to come from an etcd.
+fn find_deleted(view: &View, content: &Content, revision: i64) -> Option<DeletedKeys> {
+    let lease = content.lease.filter(|_| view.revision() >= revision)?;
+    revoke::deleted_keys(view, lease, revision).ok()
+}
+
+/// Replaces the keys that the lease had when its revoke arrived by those that were deleted.
+fn set_deleted(ended: &mut EndedRequest, deleted: DeletedKeys, revision: i64) {
+    ended.effect.revision = (deleted.count > 0).then_some(revision);
+    ended.effect.deleted_count = i64::try_from(deleted.count).ok();
+    ended.content = Content::of_revoke(ended.content.lease, deleted.keys, deleted.count);
 }

@@ -7,6 +7,7 @@ use http::HeaderMap;
 use prost::Message;
 
 use super::reads::Reads;
+use crate::api::audit::Recorder;
 use crate::api::errors::CallError;
 use crate::api::grpc::context::{Context, Permit, Permitted};
 use crate::api::grpc::wire::decode::decode;
@@ -24,6 +25,8 @@ pub(crate) struct Call<'a> {
     pub(crate) encoded: Bytes,
     /// The proof that the request was checked.
     pub(crate) permit: Permit,
+    /// Takes the replies of the call's writes, for its line in the audit log.
+    pub(crate) audit: Recorder,
 }
 
 impl<'a> Call<'a> {

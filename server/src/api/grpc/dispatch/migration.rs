@@ -73,6 +73,7 @@ impl IncomingCall<'_> {
         // The etcd checks the permission. A denial shows in the audit log as the request's error.
         audited.permitted(|| None);
         let response = response?;
+        audited.relayed(&response);
         if method.access != Access::Open && credentials.token().is_some() {
             caller.account.log_in();
         }

@@ -390,7 +390,8 @@ impl<'a> IncomingCall<'a> {
         };
         audited.permitted(|| permit.user());
         let serves_learner = method.serves_learner;
-        Ok(Call { context, serves_learner, headers, caller, encoded, permit })
+        let audit = audited.recorder();
+        Ok(Call { context, serves_learner, headers, caller, encoded, permit, audit })
     }
 }
 

@@ -25,6 +25,7 @@ use tokio::time::sleep;
 use super::key_watch::KeyWatch;
 use super::queue_range::{QueueRange, linearizable_view};
 use super::session::Session;
+use crate::api::audit::Recorder;
 use crate::api::errors::CallError;
 use crate::api::grpc::context::Permitted;
 use crate::api::grpc::context::queue_keys::QueueEntry;
@@ -73,6 +74,7 @@ impl Candidate {
         lease: i64,
         name: &[u8],
         value: Bytes,
+        audit: &Recorder,
     ) -> Result<Candidate, CallError> {
         let session = Session::begin(client, lease).await?;
         let queue = QueueRange::below(name);
@@ -91,6 +93,7 @@ impl Candidate {
                 return Err(error);
             }
         };
+        audit.record_txn(&entered);
         let found = if entered.succeeded { None } else { read_by(&entered) };
         if entered.succeeded {
             entry.set_created();
@@ -167,9 +170,11 @@ impl Candidate {
         &self,
         client: &Permitted,
         value: Bytes,
+        audit: &Recorder,
     ) -> Result<(), WaitError> {
         let lease = self.session.lease;
         let put = put_if_created_at(client, &self.key, self.created, value, lease).await?;
+        audit.record_txn(&put);
         if put.succeeded { Ok(()) } else { Err(WaitError::Lost) }
     }
 

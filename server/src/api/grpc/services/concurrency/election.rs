@@ -22,12 +22,13 @@ use crate::api::grpc::context::{Context, Permitted};
 /// Waits for the leadership, which lasts as long as the lease.
 pub(crate) async fn campaign(call: Call<'_>) -> Result<Bytes, CallError> {
     let CampaignRequest { name, lease, value } = call.accept()?;
+    let audit = call.audit.clone();
     let campaigning = |client: Permitted, mut ended: CallEnded| async move {
-        let candidate = Candidate::enter(&client, lease, &name, value.clone()).await?;
+        let candidate = Candidate::enter(&client, lease, &name, value.clone(), &audit).await?;
         let waiting = async {
             // The key of an earlier campaign keeps its position, and gets the new value.
             if candidate.value.as_ref().is_some_and(|found| *found != value) {
-                candidate.set_value(&client, value).await?;
+                candidate.set_value(&client, value, &audit).await?;
             }
             candidate.wait_turn(&client, &mut ended).await
         };
@@ -52,7 +53,7 @@ pub(crate) async fn proclaim(call: Call<'_>) -> Result<Bytes, CallError> {
     if !put.as_ref().is_ok_and(|put| put.succeeded) {
         session.end(client).await;
     }
-    match put? {
+    match put.inspect(|put| call.audit.record_txn(put))? {
         put if put.succeeded => frame(&ProclaimResponse { header: put.header }),
         _ => Err(CallError::ElectionNotLeader),
     }
@@ -64,6 +65,7 @@ pub(crate) async fn resign(call: Call<'_>) -> Result<Bytes, CallError> {
     let client = &call.permitted();
     let leader = request.leader.ok_or(CallError::LeaderKeyMissing)?;
     let deleted = delete_if_created_at(client, &leader.key, leader.rev).await?;
+    call.audit.record_txn(&deleted);
     frame(&ResignResponse { header: deleted.header })
 }
 

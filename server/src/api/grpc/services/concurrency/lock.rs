@@ -17,8 +17,9 @@ use crate::api::grpc::context::Permitted;
 /// Waits for a lock, which is held as long as the lease.
 pub(crate) async fn lock(call: Call<'_>) -> Result<Bytes, CallError> {
     let LockRequest { name, lease } = call.accept()?;
+    let audit = call.audit.clone();
     let locking = |client: Permitted, mut ended: CallEnded| async move {
-        let candidate = Candidate::enter(&client, lease, &name, Bytes::new()).await?;
+        let candidate = Candidate::enter(&client, lease, &name, Bytes::new(), &audit).await?;
         match candidate.wait_turn(&client, &mut ended).await {
             Ok(header) => Ok(LockResponse { header, key: candidate.key }),
             Err(error) => Err(candidate.abort(&client, error, CallError::SessionExpired).await),
@@ -34,7 +35,9 @@ pub(crate) async fn unlock(call: Call<'_>) -> Result<Bytes, CallError> {
     validate::delete_range(&delete).map_err(|error| CallError::from(error).relayed())?;
     let request = delete.encode_to_vec().into();
     let reply = call.permitted().write(CommandKind::DeleteRange, request).await;
-    let Reply::DeleteRange(mut response) = reply.map_err(CallError::relayed)? else {
+    let reply = reply.map_err(CallError::relayed)?;
+    call.audit.record(&reply);
+    let Reply::DeleteRange(mut response) = reply else {
         return Err(CallError::Internal.relayed());
     };
     call.context.fill(&mut response.header);

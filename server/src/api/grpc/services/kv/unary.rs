@@ -86,6 +86,7 @@ pub(crate) async fn put(call: Call<'_>) -> Result<Answered, CallError> {
     let reads = call.reads();
     let client = Some(call.account().client());
     let reply = context.propose(&call.permit, client, CommandKind::Put, call.encoded).await?;
+    call.audit.record(&reply.reply);
     let select = |reply| if let Reply::Put(response) = reply { Some(response) } else { None };
     written::answer(reads, reply, select).await
 }
@@ -101,6 +102,7 @@ pub(crate) async fn delete_range(call: Call<'_>) -> Result<Answered, CallError> 
     let client = Some(call.account().client());
     let reply =
         context.propose(&call.permit, client, CommandKind::DeleteRange, call.encoded).await?;
+    call.audit.record(&reply.reply);
     let select =
         |reply| if let Reply::DeleteRange(response) = reply { Some(response) } else { None };
     written::answer(reads, reply, select).await
@@ -147,6 +149,7 @@ pub(crate) async fn txn(call: Call<'_>) -> Result<Answered, CallError> {
     let reads = call.reads();
     let client = Some(call.account().client());
     let reply = context.propose(&call.permit, client, CommandKind::Txn, call.encoded).await?;
+    call.audit.record(&reply.reply);
     let select = |reply| if let Reply::Txn(response) = reply { Some(response) } else { None };
     written::answer(reads, reply, select).await
 }

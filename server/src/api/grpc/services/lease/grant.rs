@@ -111,7 +111,9 @@ pub(crate) async fn revoke(call: Call<'_>) -> Result<Bytes, CallError> {
     let context = call.context;
     let client = Some(call.account().client());
     let revoked = context.propose(&call.permit, client, CommandKind::LeaseRevoke, call.encoded);
-    match revoked.await?.reply {
+    let reply = revoked.await?.reply;
+    call.audit.record(&reply);
+    match reply {
         Reply::LeaseRevoke(mut response) => {
             context.fill(&mut response.header);
             frame(&response)
