@@ -45,6 +45,7 @@ impl Sources {
             in_use_bytes: self.member.reader().in_use_bytes(),
             available_bytes: self.space.last_check().map(|check| check.available_bytes),
             blocked_watchers: self.hub.stats().blocked,
+            dropped_audit_lines: self.metrics.events.audit_lines_dropped.total(),
         }
     }
 
@@ -97,6 +98,7 @@ impl Sources {
             plain_urls,
             open_client_urls,
             blocked_watchers: samples.blocked_watchers(&now),
+            dropped_audit_lines: samples.dropped_audit_lines(&now),
             refusals: samples.recent_refusals(totals),
             exceeded_quotas: samples.exceeded_quotas(),
             hashes: self.hashes(),

@@ -42,6 +42,8 @@ pub(super) struct Gauges {
     pub(super) in_use_bytes: u64,
     pub(super) available_bytes: Option<u64>,
     pub(super) blocked_watchers: u64,
+    /// The total since the member's start.
+    pub(super) dropped_audit_lines: u64,
 }
 
 /// The samples, the oldest first.
@@ -150,6 +152,14 @@ impl Samples {
         if last.len() < BLOCKED_COUNT { 0 } else { last.fold(now.blocked_watchers, u64::min) }
     }
 
+    /// The number of lines that the audit log has dropped in the last hour.
+    pub(super) fn dropped_audit_lines(&self, now: &Gauges) -> u64 {
+        // In the member's first hour, the lines before the first sample count too.
+        let hour_ago = self.hour.front().filter(|_| self.hour.len() == SAMPLES_MAX);
+        let before = hour_ago.map_or(0, |(gauges, _)| gauges.dropped_audit_lines);
+        now.dropped_audit_lines.saturating_sub(before)
+    }
+
     /// Some free space now, and its decrease since the oldest sample.
     pub(super) fn capacity(
         &self,
@@ -188,6 +198,18 @@ mod tests {
         assert_eq!(since([98, 0, 2], &Buckets::default()), (100, 1000, 2000));
         assert_eq!(since([99, 4, 0], &buckets([99, 1, 0])), (3, 2000, 2000));
         assert_eq!(since([9, 0, 0], &buckets([9, 0, 0])), (0, 0, 0));
+    }
+
+    #[test]
+    fn dropped_audit_lines_are_reported_for_an_hour() {
+        let mut samples = Samples::new(Duration::ZERO);
+        let dropped = |count| Gauges { dropped_audit_lines: count, ..Gauges::default() };
+        for _ in 0..SAMPLES_MAX {
+            assert_eq!(samples.dropped_audit_lines(&dropped(5)), 5);
+            samples.add(dropped(5), Totals::default());
+        }
+        assert_eq!(samples.dropped_audit_lines(&dropped(5)), 0);
+        assert_eq!(samples.dropped_audit_lines(&dropped(7)), 2);
     }
 
     #[test]

@@ -96,7 +96,11 @@ impl<'a> Facts<'a> {
         let rows: Vec<&MemberView> = views.flat_map(|view| &view.members).collect();
         let best_report = |id: u64| {
             let rows = rows.iter().filter(|row| row.id == id);
-            rows.filter_map(|row| row.report.as_ref()).max_by_key(|report| rank(report)).cloned()
+            let reports = rows.filter_map(|row| row.report.as_ref());
+            let best = reports.clone().max_by_key(|report| rank(report))?;
+            // A member of version 0.5.0 passes its peers' reports on without this count.
+            let dropped_audit_lines = reports.map(|report| report.dropped_audit_lines).max()?;
+            Some(Report { dropped_audit_lines, ..best.clone() })
         };
         let mut listed = view.members.clone();
         listed.iter_mut().for_each(|row| row.report = best_report(row.id));

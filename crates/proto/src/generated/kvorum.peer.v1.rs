@@ -109,6 +109,9 @@ pub struct Report {
     /// Absent before version 0.5.0, which accepts no external identities.
     #[prost(message, optional, tag = "36")]
     pub external_identities: ::core::option::Option<ExternalIdentities>,
+    /// The lines that its audit log has dropped in the last hour. 0 before version 0.6.0.
+    #[prost(uint64, tag = "37")]
+    pub dropped_audit_lines: u64,
 }
 /// A member's settings for identities that are issued elsewhere, and the state of its JWKS file.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -234,6 +234,9 @@ async fn a_full_disk_stops_no_request_and_is_counted() {
         if dropped.is_some_and(|dropped| dropped >= 20.0) { Ok(()) } else { Err(count) }
     })
     .await;
+    let (_, findings, _) = control(&cluster, 0, "doctor");
+    let expected = "WARNING audit-lines-dropped on m0: its audit log has dropped";
+    assert!(findings.contains(expected), "{findings}");
 }
 
 /// Reads the lines of an audit log in their order.

@@ -1,4 +1,4 @@
-//! Findings about certificates, passwords, open ports, and clients.
+//! Findings about certificates, passwords, open ports, the audit log, and clients.
 
 use kvorum_proto::admin::Severity::Warning;
 use kvorum_proto::peer::Report;
@@ -78,6 +78,13 @@ fn check_member(facts: &Facts, member: &Member, report: &Report, findings: &mut 
             format!("anybody may read and write at {}", report.open_client_urls.join(", "));
         let remedy = "kvorumctl user add root, then kvorumctl auth enable; or --client-cert-auth with --trusted-ca-file";
         findings.add(Warning, "no-users", Some(member), evidence, remedy);
+    }
+    if report.dropped_audit_lines > 0 {
+        let lines = counted(report.dropped_audit_lines, "line");
+        let evidence = format!("its audit log has dropped {lines} in the last hour");
+        let remedy = "free space on the disk of --audit-log, move the file to a faster disk, or log fewer requests with \
+                      --audit-log-kinds. The member's standard error has any error of the disk";
+        findings.add(Warning, "audit-lines-dropped", Some(member), evidence, remedy);
     }
     if report.blocked_watchers > 0 {
         let evidence = format!(

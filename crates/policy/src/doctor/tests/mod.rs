@@ -1,5 +1,6 @@
 //! Tables of answers and their findings. The scenarios and the simulation bring the findings about in running clusters.
 
+mod audit;
 mod catch_up;
 mod deployment;
 mod identities;
