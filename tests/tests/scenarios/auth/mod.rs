@@ -1,6 +1,7 @@
 //! Scenarios over whole members: users, roles, permissions and tokens as clients see them.
 
 mod audit;
+mod bypasses;
 mod changes;
 mod client;
 mod ended;
