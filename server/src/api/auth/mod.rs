@@ -159,7 +159,8 @@ impl Authenticator {
         match self.certificate_user {
             CertificateUser::Nothing => Ok(None),
             CertificateUser::CommonName => {
-                Ok(names.common_name.clone().map(Identity::of_certificate))
+                let name = names.common_name.clone().filter(|name| !name.is_empty());
+                Ok(name.map(Identity::of_certificate))
             }
             // A URI contains `://`, so it cannot name the user `root`.
             CertificateUser::Uri => {

@@ -279,9 +279,9 @@ async fn a_request_to_the_gateway_never_has_the_user_of_the_servers_certificate(
             let head = format!("{start}{accept}");
             // Only a client that has root's certificate itself gets the value.
             assert!(shows(&read_with(&files, &place, &server, &head).await, SECRET), "{head}");
-            for certificate in [&ada, &nameless] {
+            for (certificate, error) in [(&ada, DENIED), (&nameless, "user name is empty")] {
                 let response = read_with(&files, &place, certificate, &head).await;
-                assert!(response.contains(DENIED), "{head}: {response}");
+                assert!(response.contains(error), "{head}: {response}");
             }
         }
     }
