@@ -332,6 +332,7 @@ fn apply_lease(
     if kind == CommandKind::LeaseExpire {
         target.counts.leases_expired += revoked_count;
     }
+    let was_empty = executed.revoked.iter().all(Vec::is_empty);
     for keys in executed.revoked {
         let mut txn = target.store.begin();
         let deleted_count = txn.delete_keys(keys.iter().map(AsRef::as_ref));
@@ -350,7 +351,7 @@ fn apply_lease(
             let error = String::new();
             Reply::LeaseGrant(LeaseGrantResponse { header, id: id.0, ttl, error })
         }
-        (_, None) => Reply::LeaseRevoke(LeaseRevokeResponse { header }),
+        (_, None) => Reply::LeaseRevoke { response: LeaseRevokeResponse { header }, was_empty },
     }))
 }
 

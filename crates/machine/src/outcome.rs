@@ -34,7 +34,12 @@ pub enum Reply {
     /// A lease grant: the lease's id and its TTL in seconds.
     LeaseGrant(wire::LeaseGrantResponse),
     /// A lease revoke by a client.
-    LeaseRevoke(wire::LeaseRevokeResponse),
+    LeaseRevoke {
+        /// The response, which has the newest revision even if the revoke has not made it.
+        response: wire::LeaseRevokeResponse,
+        /// True if the lease is known to have had no keys, so that the revoke has made no revision.
+        was_empty: bool,
+    },
     /// The leases that a leader reported as expired were revoked, except those that had changed since.
     LeaseExpire,
     /// The remaining TTLs that a leader reported were stored, except for leases that had changed since.

@@ -54,7 +54,9 @@ fn a_revoke_deletes_its_keys_in_one_revision_in_key_order() {
     }
     fixture.put("bb", "not attached").unwrap();
     assert_eq!(fixture.keys_of(5).unwrap(), ["a", "b", "c"]);
-    let Ok(Reply::LeaseRevoke(response)) = fixture.revoke(5) else { panic!("it is revoked") };
+    let Ok(Reply::LeaseRevoke { response, .. }) = fixture.revoke(5) else {
+        panic!("it is revoked")
+    };
     assert_eq!(response.header.unwrap().revision, 6);
     let expected = [(0, "a"), (1, "b"), (2, "c")].map(|(sub, key)| (sub, key.to_owned(), true));
     assert_eq!(changes_of(&fixture, 6), expected);
@@ -69,7 +71,9 @@ fn a_lease_without_keys_leaves_the_revision_as_it_is() {
     let Ok(Reply::LeaseGrant(response)) = fixture.grant_reply(5, 60) else { panic!("granted") };
     assert_eq!((response.id, response.ttl, response.header.unwrap().revision), (5, 60, 2));
     assert_eq!(fixture.keys_of(5), Some(Vec::new()));
-    let Ok(Reply::LeaseRevoke(response)) = fixture.revoke(5) else { panic!("it is revoked") };
+    let Ok(Reply::LeaseRevoke { response, .. }) = fixture.revoke(5) else {
+        panic!("it is revoked")
+    };
     assert_eq!(response.header.unwrap().revision, 2);
     assert_eq!(fixture.view().revision(), 2);
 }

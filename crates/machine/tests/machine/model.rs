@@ -88,8 +88,10 @@ impl Model {
             CommandKind::LeaseRevoke => {
                 let id = LeaseRevokeRequest::decode(request).unwrap().id;
                 self.leases.remove(&id).ok_or(CommandError::LeaseNotFound)?;
+                let before = header(self);
                 self.delete_keys(id);
-                Ok(Reply::LeaseRevoke(LeaseRevokeResponse { header: header(self) }))
+                let response = LeaseRevokeResponse { header: header(self) };
+                Ok(Reply::LeaseRevoke { response, was_empty: header(self) == before })
             }
             CommandKind::LeaseExpire => {
                 let request = LeaseExpire::decode(request).unwrap();

@@ -18,7 +18,9 @@ pub fn outcome(outcome: &Outcome) -> String {
             let header = header(&response.header);
             format!("granted {} for {} s, {header}\n", response.id, response.ttl)
         }
-        Ok(Reply::LeaseRevoke(response)) => format!("revoked, {}\n", header(&response.header)),
+        Ok(Reply::LeaseRevoke { response, .. }) => {
+            format!("revoked, {}\n", header(&response.header))
+        }
         Ok(Reply::LeaseExpire | Reply::LeaseCheckpoint) => "noted\n".to_owned(),
         Ok(Reply::MemberAttributes | Reply::Downgrade | Reply::LevelRaised | Reply::Quota) => {
             "noted\n".to_owned()

@@ -48,9 +48,10 @@ pub(super) enum Operation {
 /// A write that was applied, as far as its reply describes it.
 pub(super) enum Applied {
     Known(Effect),
-    /// The reply to a lease revoke does not say whether keys were deleted. `revoke.rs` looks that up in the store.
+    /// The reply to a lease revoke does not list the deleted keys. `revoke.rs` looks them up in the store.
     LeaseRevoke {
-        header_revision: i64,
+        /// The revision in the response's header. `None` if the lease is known to have had no keys.
+        revision: Option<i64>,
     },
 }
 
@@ -78,9 +79,9 @@ impl Recorder {
                 branches: Vec::new(),
             })),
             Reply::Txn(txn) => Some(Applied::Known(Effect::of_txn(txn))),
-            Reply::LeaseRevoke(revoke) => {
-                Some(Applied::LeaseRevoke { header_revision: revision_of(revoke.header) })
-            }
+            Reply::LeaseRevoke { response, was_empty } => Some(Applied::LeaseRevoke {
+                revision: (!was_empty).then(|| revision_of(response.header)),
+            }),
             _ => None,
         });
     }
@@ -141,7 +142,8 @@ pub(super) fn decode_reply(method: &str, response: &Bytes) -> Option<Reply> {
         "/etcdserverpb.KV/Put" => Message::decode(response).map(Reply::Put),
         "/etcdserverpb.KV/DeleteRange" => Message::decode(response).map(Reply::DeleteRange),
         "/etcdserverpb.KV/Txn" => Message::decode(response).map(Reply::Txn),
-        "/etcdserverpb.Lease/LeaseRevoke" => Message::decode(response).map(Reply::LeaseRevoke),
+        "/etcdserverpb.Lease/LeaseRevoke" => Message::decode(response)
+            .map(|response| Reply::LeaseRevoke { response, was_empty: false }),
         _ => return None,
     };
     reply.ok()

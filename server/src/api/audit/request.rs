@@ -116,11 +116,9 @@ impl Open {
     fn end(&mut self, end: End) {
         self.has_ended = true;
         let Some(message) = self.message.get() else { return };
-        let (effect, header_revision) = match self.recorder.take() {
+        let (effect, revision) = match self.recorder.take() {
             Some(Applied::Known(effect)) => (effect, None),
-            Some(Applied::LeaseRevoke { header_revision }) => {
-                (Effect::default(), Some(header_revision))
-            }
+            Some(Applied::LeaseRevoke { revision }) => (Effect::default(), Some(revision)),
             None => (Effect::default(), None),
         };
         let arrival = self.arrival.get();
@@ -138,7 +136,7 @@ impl Open {
         let user = user.or_else(|| self.log.user(&self.credentials, &auth_state));
         let Open { method, from, .. } = *self;
         let ended = EndedRequest { method, content, from, user, auth_state, outcome, end, effect };
-        match arrival.zip(header_revision) {
+        match arrival.zip(revision) {
             Some((arrival, revision)) => end_revoke(&self.log, ended, arrival, revision),
             None => self.log.write(&ended),
         }
@@ -153,13 +151,18 @@ impl Drop for Open {
     }
 }
 
-/// Writes the line of a lease revoke that was applied, and has `revision` in its header.
-fn end_revoke(log: &Arc<AuditLog>, mut ended: EndedRequest, arrival: &Arrival, revision: i64) {
-    if revision <= arrival.revision {
-        set_deleted(&mut ended, DeletedKeys::default(), revision);
+/// Writes the line of a lease revoke that was applied. `revision` is the one that it may have made.
+fn end_revoke(
+    log: &Arc<AuditLog>,
+    mut ended: EndedRequest,
+    arrival: &Arrival,
+    revision: Option<i64>,
+) {
+    let Some(revision) = revision.filter(|revision| *revision > arrival.revision) else {
+        set_deleted(&mut ended, DeletedKeys::default(), arrival.revision);
         log.write(&ended);
         return;
-    }
+    };
     let view = log.reader.store().view();
     let log = log.clone();
     // The answer does not wait for this, because the deleted keys may have to be read from the disk.

@@ -1,11 +1,9 @@
 //! Finds the keys that a lease revoke has deleted, which its reply does not tell.
 //!
-//! A revoke deletes all keys of its lease in one revision, and that is the revision in its header. A revoke of a lease without
-//! keys gets the revision of the write before it. So the changes of that revision decide: the revoke has made them if they are
-//! deletions of keys that had this lease.
+//! A revoke deletes all keys of its lease in one revision, and that is the revision in its header.
 //!
-//! One case cannot be told apart: another request has deleted exactly the lease's last keys, in the last revision before the
-//! revoke, and this member applied that delete only after the revoke had arrived. Both lines then have the revision.
+//! A revoke of a lease without keys gets the revision of the write before it. kvorum's reply says so, but that of an etcd in a
+//! live migration does not. So the changes of that revision are checked: they must be deletions of keys that had this lease.
 
 use bytes::Bytes;
 use kvorum_mvcc::{Read, ReadError, View};

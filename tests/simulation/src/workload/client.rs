@@ -444,7 +444,7 @@ fn to_response(reply: Reply) -> ClientResponse {
         Reply::Txn(response) => ClientResponse::Txn(response),
         Reply::Compaction(response) => ClientResponse::Compacted(response),
         Reply::LeaseGrant(response) => ClientResponse::Granted { ttl: response.ttl },
-        Reply::LeaseRevoke(response) => ClientResponse::Revoked(response),
+        Reply::LeaseRevoke { response, .. } => ClientResponse::Revoked(response),
         other => panic!("unexpected reply: {other:?}"),
     }
 }

@@ -143,12 +143,6 @@ enums! {
         Checkpoint(machine::CheckpointError),
     }
     machine::RangeError { Compacted, FutureRevision, Invalid(machine::RequestError), Store(mvcc::ReadError) }
-    machine::Reply {
-        Put(proto::wire::PutResponse), DeleteRange(proto::wire::DeleteRangeResponse), Txn(proto::wire::TxnResponse),
-        Compaction(pb::CompactionResponse), LeaseGrant(pb::LeaseGrantResponse), LeaseRevoke(pb::LeaseRevokeResponse),
-        LeaseExpire, LeaseCheckpoint, MemberAttributes, MembersChanged, Alarm(Vec<machine::Alarm>), Downgrade,
-        LevelRaised, Auth, Quota,
-    }
     machine::RequestError {
         EmptyKey, OperationUnset, ValueProvided, LeaseProvided, TooManyOps, DuplicateKey, InvalidSortOption,
         StreamSortOrder, StreamRevisionFilter,

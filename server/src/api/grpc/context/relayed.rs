@@ -358,7 +358,9 @@ fn reply_of(kind: CommandKind, response: &Bytes) -> Result<Reply, CallError> {
         CommandKind::DeleteRange => Reply::DeleteRange(decode(response)?),
         CommandKind::Txn => Reply::Txn(decode(response)?),
         CommandKind::LeaseGrant => Reply::LeaseGrant(decode(response)?),
-        CommandKind::LeaseRevoke => Reply::LeaseRevoke(decode(response)?),
+        CommandKind::LeaseRevoke => {
+            Reply::LeaseRevoke { response: decode(response)?, was_empty: false }
+        }
         _ => unreachable!("{kind:?} is not passed on"),
     })
 }

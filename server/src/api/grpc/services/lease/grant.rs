@@ -114,7 +114,7 @@ pub(crate) async fn revoke(call: Call<'_>) -> Result<Bytes, CallError> {
     let reply = revoked.await?.reply;
     call.audit.record(&reply);
     match reply {
-        Reply::LeaseRevoke(mut response) => {
+        Reply::LeaseRevoke { mut response, .. } => {
             context.fill(&mut response.header);
             frame(&response)
         }
