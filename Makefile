@@ -188,7 +188,7 @@ console: ## Clicks through the console in a real browser (fetches Debian's Chrom
 
 .PHONY: proof robustness simulation kill-test power-test members wipes snapshot-kills outside planted watch-faults watch-zero readers fuzz
 
-proof: ## Runs seeds, scripts, kills, losses of power, wipes, robustness, upgrades and semver on one commit, with a line for each.
+proof: ## Runs seeds, scripts, kills, losses of power, wipes, robustness and upgrades on one commit, with a line for each.
 	tests/proof
 
 robustness: N =
