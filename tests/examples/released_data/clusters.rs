@@ -10,7 +10,7 @@ use tempfile::TempDir;
 use crate::sockets::{
     AUTOPILOT, SocketCluster, WITNESS_FOLDER, peer_url, wait_for_release, witness_holder,
 };
-use crate::{Location, TTL, answers, save};
+use crate::{Location, TTL, answers, is_at_least, save};
 
 /// Writes two members with a witness. `m1` was wiped and has joined again. Then it was killed, so `m0` holds the witness.
 pub async fn write_witness(folder: &Path) {
@@ -78,7 +78,9 @@ pub async fn write_forced(folder: &Path) {
     fs::write(cluster.path("wrong-secret"), "not the secret of the cluster").expect("a file");
     cluster.launch("m1", &["--autopilot", "--autopilot-secret-file=wrong-secret"]);
     wait_for_file(&cluster, "m1/member/removed", " by force").await;
-    wait_for_file(&cluster, "m1/member/unusable", "removed").await;
+    if !is_at_least([0, 5, 0]) {
+        wait_for_file(&cluster, "m1/member/unusable", "removed").await;
+    }
     cluster.take("m1").kill();
 
     write_round(&endpoint, "rejoined", 3).await;
@@ -102,7 +104,8 @@ pub async fn write_timelines(folder: &Path) {
     let first = write_timeline(&mut cluster, "m0", "first", 1, folder).await;
 
     fs::remove_dir_all(cluster.path("m0")).expect("the member has data");
-    cluster.launch("m0", &[&AUTOPILOT[..], &uploads, &[&restore_from, &identity]].concat());
+    let restoring = [&AUTOPILOT[..], &uploads, &[&restore_from, &identity]].concat();
+    cluster.launch("m0", &restoring);
     let successor = write_timeline(&mut cluster, "m0", "heir", 2, folder).await;
 
     let mut restore = Command::new(executable());
@@ -116,13 +119,19 @@ pub async fn write_timelines(folder: &Path) {
     cluster.launch("m2", &uploads);
     let unrelated = write_timeline(&mut cluster, "m2", "unrelated", 4, folder).await;
 
+    // A second leader writes the marker objects `ended` and `began`, and its flag the marker objects `flag`.
+    if is_at_least([0, 5, 0]) {
+        cluster.launch("m0", &[&restoring[..], &["--backup-cluster", &first]].concat());
+        write_timeline(&mut cluster, "m0", "heir", 5, folder).await;
+    }
+
     save(location.0.path(), &folder.join("location"));
     let ids = format!("first {first}\nheir {successor}\ncopy {copy}\nunrelated {unrelated}\n");
     fs::write(folder.join("ids.txt"), ids).expect("the ids are written");
 }
 
 /// Writes keys to a cluster of one member, saves its answers as `OWNER.txt`, and stops it. Returns the id of the cluster.
-async fn write_timeline(
+pub async fn write_timeline(
     cluster: &mut SocketCluster,
     member: &str,
     owner: &str,
@@ -145,7 +154,7 @@ async fn write_timeline(
 }
 
 /// Sets the key `owner`, and writes a few more keys, a deletion, and a lease with a key.
-async fn write_round(endpoint: &Endpoint, owner: &str, lease: i64) {
+pub async fn write_round(endpoint: &Endpoint, owner: &str, lease: i64) {
     for key in ["owner", "deleted", &format!("keys/{owner}")] {
         endpoint.put(key.to_owned(), owner.to_owned()).await.expect("a put");
     }
@@ -170,7 +179,7 @@ async fn wait_for_file(cluster: &SocketCluster, name: &str, text: &str) {
     .await;
 }
 
-async fn write_answers(endpoint: &Endpoint, folder: &Path) {
+pub async fn write_answers(endpoint: &Endpoint, folder: &Path) {
     let data = answers::data(endpoint).await.expect("the member answers");
     let members = answers::cluster(endpoint).await.expect("the member answers");
     fs::create_dir_all(folder).expect("the folder is made");
@@ -178,11 +187,11 @@ async fn write_answers(endpoint: &Endpoint, folder: &Path) {
     fs::write(folder.join("cluster.txt"), members).expect("the answers are written");
 }
 
-fn stop(cluster: &mut SocketCluster, name: &str) {
+pub fn stop(cluster: &mut SocketCluster, name: &str) {
     cluster.take(name).terminate();
 }
 
-fn save_folders(cluster: &SocketCluster, names: &[&str], folder: &Path) {
+pub fn save_folders(cluster: &SocketCluster, names: &[&str], folder: &Path) {
     for name in names {
         save(&cluster.path(name), &folder.join("data").join(name));
     }

@@ -8,7 +8,8 @@
 //! disk becomes full, so that a few keys are enough for several checkpoints.
 //!
 //! From 0.4.0 on it also writes the data of whole [`clusters`]. Their members run in a folder of their own, so
-//! `KVORUM_TEST_EXECUTABLE` must be an absolute path.
+//! `KVORUM_TEST_EXECUTABLE` must be an absolute path. From 0.5.0 on the roles have privileges, and there are also clusters with
+//! [`authentication`], and members with a record of their [`lifecycle`].
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -27,7 +28,9 @@ use walkdir::WalkDir;
 
 #[path = "../../tests/scenarios/released/answers.rs"]
 mod answers;
+mod authentication;
 mod clusters;
+mod lifecycle;
 #[path = "../../tests/scenarios/released/sockets.rs"]
 mod sockets;
 
@@ -51,10 +54,15 @@ const PUBLIC_KEY: &str = "age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73
 async fn main() {
     let folder = PathBuf::from(std::env::args_os().nth(1).expect("the folder to write to"));
     write_member(&folder).await;
-    if kvorum(&["--help"]).contains("--witness-url") {
+    if is_at_least([0, 4, 0]) {
         clusters::write_witness(&folder.join("witness")).await;
         clusters::write_forced(&folder.join("forced")).await;
         clusters::write_timelines(&folder.join("timelines")).await;
+    }
+    if is_at_least([0, 5, 0]) {
+        authentication::write(&folder.join("authentication")).await;
+        lifecycle::write_split_brain(&folder.join("split-brain")).await;
+        lifecycle::write_attempt(&folder.join("attempt")).await;
     }
 }
 
@@ -62,15 +70,14 @@ async fn main() {
 async fn write_member(folder: &Path) {
     // Makes the member write a checkpoint of leases, which is a separate command in the log.
     let mut flags = vec!["--lease-checkpoint-interval=1s".to_owned()];
-    let location = kvorum(&["--help"]).contains("--backup-url").then(Location::new);
+    let location = is_at_least([0, 3, 0]).then(Location::new);
     flags.extend(location.iter().flat_map(Location::flags));
     let mut cluster = Cluster::of(1).as_processes().flags(flags).prepare();
     let disk = SmallDisk::mount(cluster.data_dir(0));
     cluster.restart(0).await;
     let endpoint = cluster.endpoint(0);
 
-    let kvorumctl =
-        std::env::args_os().nth(2).map(|path| Kvorumctl(path.into(), endpoint.url().to_owned()));
+    let kvorumctl = Kvorumctl::at(&endpoint);
     let backups = cluster.data_dir(0).with_extension("backups");
     if let (Some(kvorumctl), Some(_)) = (&kvorumctl, &location) {
         kvorumctl.run("quota set limited/ --keys 2");
@@ -86,8 +93,7 @@ async fn write_member(folder: &Path) {
         fs::create_dir(&backups).expect("the folder is made");
         kvorumctl.run(&format!("snapshot save {}/backup.db", backups.display()));
         write_keys(&endpoint, "e").await;
-        kvorumctl.run("user add reader:password");
-        kvorumctl.run("user grant-role reader readers");
+        kvorumctl.change_users();
     }
     // A member remembers the hash from before its last compaction until it stops.
     cluster.stop(0).await;
@@ -129,6 +135,14 @@ async fn write_member(folder: &Path) {
 fn kvorum(arguments: &[&str]) -> String {
     let output = Command::new(executable()).args(arguments).output().expect("kvorum runs");
     String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+/// True if the release has this version or a later one. 0.2.0 calls itself 0.1.0.
+fn is_at_least(version: [u32; 3]) -> bool {
+    let output = kvorum(&["--version"]);
+    let reported = output.lines().find_map(|line| line.strip_prefix("kvorum Version: "));
+    let numbers = reported.expect("kvorum reports its version").split('.');
+    numbers.map(|number| number.parse::<u32>().expect("a version has numbers")).ge(version)
 }
 
 /// A folder for encrypted, continuous backups.
@@ -175,18 +189,41 @@ impl Location {
 struct Kvorumctl(PathBuf, String);
 
 impl Kvorumctl {
+    /// None if the command line names no client.
+    fn at(endpoint: &Endpoint) -> Option<Kvorumctl> {
+        std::env::args_os().nth(2).map(|path| Kvorumctl(path.into(), endpoint.url().to_owned()))
+    }
+
     fn run(&self, words: &str) {
         let ended =
             Command::new(&self.0).args(["--endpoints", &self.1]).args(words.split(' ')).status();
         assert!(ended.expect("kvorumctl runs").success(), "{words}");
     }
 
-    /// Adds root, and a role that may read the keys below `key/`. Authentication stays off.
+    /// Adds root, and a role that may read the keys below `key/`. From 0.5.0 on, also adds `cron` with two privileges.
+    /// Authentication stays off.
     fn add_users(&self) {
         self.run("user add root:secret");
         self.run("user grant-role root root");
         self.run("role add readers");
         self.run("role grant-permission readers read key/ --prefix");
+        if is_at_least([0, 5, 0]) {
+            self.run("role add nightly");
+            self.run("role grant-privilege nightly backup");
+            self.run("role grant-privilege nightly maintain");
+            self.run("user add cron:nightly");
+            self.run("user grant-role cron nightly");
+        }
+    }
+
+    /// Adds `reader`. From 0.5.0 on, also grants a privilege and revokes another one.
+    fn change_users(&self) {
+        self.run("user add reader:password");
+        self.run("user grant-role reader readers");
+        if is_at_least([0, 5, 0]) {
+            self.run("role grant-privilege readers monitor");
+            self.run("role revoke-privilege nightly maintain");
+        }
     }
 }
 
@@ -201,6 +238,11 @@ impl SmallDisk {
         let mounted = mount.args(["-t", "tmpfs", "-o", &size, "kvorum-test"]).arg(folder).status();
         assert!(mounted.expect("mount runs").success(), "only root may mount a filesystem");
         SmallDisk(folder.to_owned())
+    }
+
+    fn make_read_only(&self) {
+        let remounted = Command::new("mount").args(["-o", "remount,ro"]).arg(&self.0).status();
+        assert!(remounted.expect("mount runs").success(), "a file is still open for writing");
     }
 
     /// Fills the disk. The free space is enough for a checkpoint, but not for the log.

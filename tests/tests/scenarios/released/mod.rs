@@ -4,12 +4,15 @@
 //! says how they were made.
 
 pub mod answers;
+mod authentication;
 mod forced;
 mod full_disk;
+mod lifecycle;
 mod location;
 mod rolling;
 pub mod sockets;
 mod timelines;
+mod users;
 mod way_back;
 mod witness;
 
@@ -18,7 +21,6 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
 use kvorum_client::admin::{ChangesRequest, Quota};
-use kvorum_client::{Client, Config, Credentials};
 use kvorum_disk::{Disk, RealDisk};
 use kvorum_proto::api::etcdserverpb as pb;
 use kvorum_testkit::{Cluster, Endpoint};
@@ -35,30 +37,47 @@ pub const CONVERTED: &str = "converted the data directory";
 #[derive(Clone, Copy)]
 pub struct Release {
     commit: &'static str,
-    /// The files of its backup, the newest last.
-    backup: &'static [&'static str],
-    has_users: bool,
-    has_quotas: bool,
+    version: [u32; 3],
 }
-
-const INCREMENTAL: &[&str] = &["backup.db", "increment.db"];
 
 /// The releases whose data directory a start converts.
 pub const OLD_LAYOUT: [Release; 2] = [
-    Release { commit: "a482b5d", backup: &["backup.db"], has_users: false, has_quotas: false },
-    Release { commit: "b1dc3ea", backup: INCREMENTAL, has_users: true, has_quotas: false },
+    Release { commit: "a482b5d", version: [0, 1, 0] },
+    Release { commit: "b1dc3ea", version: [0, 2, 0] },
 ];
 
 /// The releases with segments and manifests. Each has a backup location too.
-const SEGMENTS: [Release; 2] = [
-    Release { commit: "6f36af9", backup: INCREMENTAL, has_users: true, has_quotas: true },
-    Release { commit: "f286615", backup: INCREMENTAL, has_users: true, has_quotas: true },
+const SEGMENTS: [Release; 3] = [
+    Release { commit: "6f36af9", version: [0, 3, 0] },
+    Release { commit: "f286615", version: [0, 4, 0] },
+    Release { commit: "a8c712a", version: [0, 5, 0] },
 ];
 
 /// The releases that also have the data of whole clusters, in the folders `witness`, `forced` and `timelines`.
-const CLUSTERS: [Release; 1] = [SEGMENTS[1]];
+const CLUSTERS: [Release; 2] = [SEGMENTS[1], SEGMENTS[2]];
+
+/// The releases with the records of the life cycle and of the current timeline. They also have the folders `authentication`,
+/// `split-brain` and `attempt`.
+const RECORDS: [Release; 1] = [SEGMENTS[2]];
 
 impl Release {
+    fn has_users(self) -> bool {
+        self.version >= [0, 2, 0]
+    }
+
+    fn has_quotas(self) -> bool {
+        self.version >= [0, 3, 0]
+    }
+
+    fn has_privileges(self) -> bool {
+        self.version >= [0, 5, 0]
+    }
+
+    /// The files of its backup, the newest last.
+    fn backup(self) -> &'static [&'static str] {
+        if self.version >= [0, 2, 0] { &["backup.db", "increment.db"] } else { &["backup.db"] }
+    }
+
     fn path(self, name: &str) -> PathBuf {
         Path::new(env!("CARGO_MANIFEST_DIR"))
             .join("tests/scenarios/released")
@@ -157,7 +176,7 @@ async fn go_on(cluster: &mut Cluster) {
 
 /// Checks the release's quotas, and that one of them refuses a key.
 async fn assert_quotas(release: Release, cluster: &Cluster) {
-    if !release.has_quotas {
+    if !release.has_quotas() {
         return;
     }
     let quotas = cluster.client().quotas().await.expect("the quotas");
@@ -186,22 +205,12 @@ async fn assert_usable(release: Release, cluster: &mut Cluster) {
     assert_users(release, cluster).await;
 }
 
-/// Turns authentication on, and checks the password and the permissions of the release's user.
+/// Turns authentication on, and checks the release's users.
 async fn assert_users(release: Release, cluster: &Cluster) {
-    if !release.has_users {
-        return;
+    if release.has_users() {
+        cluster.client().auth_enable().await.expect("root has its role");
+        users::assert_access(release, &cluster.endpoint(0), "password").await;
     }
-    cluster.client().auth_enable().await.expect("root has its role");
-    let client = |password: &str| {
-        let mut config = Config::new(cluster.client_urls());
-        config.credentials =
-            Some(Credentials { user: "reader".to_owned(), password: password.to_owned() });
-        Client::new(config)
-    };
-    let reader = client("password").expect("a client");
-    assert!(reader.get("key/00").await.expect("it may read there").is_some());
-    reader.get("txn/outer").await.expect_err("it may read nothing else");
-    client("wrong").expect("a client").get("key/00").await.expect_err("the password is wrong");
 }
 
 pub async fn assert_has_data(release: Release, cluster: &Cluster) {
@@ -311,7 +320,7 @@ async fn a_cluster_begins_with_a_backup_of_the_release() {
 async fn assert_restores(release: Release) {
     let mut cluster = Cluster::of(1).as_processes().prepare();
     let mut backup = PathBuf::new();
-    for name in release.backup {
+    for name in release.backup() {
         backup = cluster.data_dir(0).with_file_name(name);
         let packed = fs::read(release.path(&format!("{name}.zst"))).expect("the backup is there");
         fs::write(&backup, zstd::decode_all(&packed[..]).expect("it is whole")).expect("a copy");

@@ -19,6 +19,9 @@ pub const AUTOPILOT: [&str; 2] = ["--autopilot", "--autopilot-secret-file=secret
 /// The name of the witness's location in the cluster's folder.
 pub const WITNESS_FOLDER: &str = "witness";
 
+/// The URL of that location. A member uses its witness only at the URL that it has recorded, so the URL must not name the folder.
+const WITNESS_URL: &str = "file:///proc/self/cwd/witness";
+
 /// Members that run as processes. The data directory of each member is called like the member.
 pub struct SocketCluster {
     // Declared before the folder, so that the processes end before their files are removed.
@@ -75,7 +78,7 @@ impl SocketCluster {
 
     /// Starts a member with autopilot and the cluster's witness. Does not wait until it is ready.
     pub fn launch_with_witness(&mut self, name: &'static str) {
-        let witness = format!("--witness-url=file://{}", self.path(WITNESS_FOLDER).display());
+        let witness = format!("--witness-url={WITNESS_URL}");
         self.launch(name, &[&AUTOPILOT[..], &[&witness]].concat());
     }
 

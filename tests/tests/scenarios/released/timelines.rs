@@ -6,7 +6,7 @@ use std::path::Path;
 use kvorum_testkit::{Cluster, eventually};
 
 use super::location::{Location, RECIPIENT};
-use super::{CLUSTERS, Release, answers};
+use super::{CLUSTERS, RECORDS, Release, answers};
 use crate::backup::saved::restore;
 use crate::cluster::autopilot::wait_for_page;
 
@@ -90,15 +90,23 @@ async fn an_automatic_restore_follows_the_heir_that_a_release_has_recorded() {
     }
 }
 
-/// A release has not noted its heartbeat interval, and that of the restoring member says nothing about it.
+/// The wait is three heartbeat intervals of the release, and that of the restoring member says nothing about them. 0.4.0 has not
+/// recorded its interval, so the longest one counts. Later releases have recorded 2.4 s.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_takeover_watches_the_timeline_of_a_release_for_the_longest_time() {
+async fn a_takeover_watches_the_timeline_of_a_release_for_three_of_its_heartbeats() {
     for release in CLUSTERS {
+        let seconds = if release.version < [0, 5, 0] { 180 } else { 7 };
         let location = unpacked(release);
         let builder = Cluster::of(1).as_processes().autopilot().flags(upload_flags(&location));
         let mut cluster = builder.flags(restore_flags(release, &location)).prepare();
         cluster.launch(0).await;
-        wait_for_page(&cluster, 0, "/readyz", "for 180 s, to see whether its cluster").await;
+        // `/readyz` has the same reason, but only during the wait.
+        let reason = format!("for {seconds} s, to see whether its cluster");
+        eventually(&reason, async || match cluster.process(0).log() {
+            log if log.contains(&reason) => Ok(()),
+            log => Err(log),
+        })
+        .await;
     }
 }
 
@@ -119,5 +127,35 @@ async fn a_cluster_that_replaces_the_heir_of_a_release_is_found_by_the_same_flag
         let flags = restore_flags(release, &location);
         let restored = Cluster::of(1).as_processes().autopilot().flags(flags).start().await;
         assert_eq!(restored.endpoint(0).get("owner").await.unwrap().as_deref(), Some("upgraded"));
+    }
+}
+
+#[test]
+fn the_record_of_a_release_names_the_current_timeline_and_the_one_that_has_ended() {
+    for release in RECORDS {
+        let listed = unpacked(release).tool("list", &["-w", "json"]).unwrap();
+        let spans: Vec<serde_json::Value> = serde_json::from_str(&listed).unwrap();
+        for (name, state) in NAMES.into_iter().zip(["ended", "current", "ambiguous", "ambiguous"]) {
+            let id = id(release, name);
+            let span = spans.iter().find(|span| span["cluster"].as_str().unwrap().starts_with(&id));
+            assert_eq!(span.unwrap()["timeline"], state, "{name} in {listed}");
+        }
+    }
+}
+
+/// The heir has run with `--backup-cluster`, and has listed the timelines of that time in marker objects.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_flag_that_a_release_has_recorded_does_not_choose_against_a_later_timeline() {
+    for release in RECORDS {
+        let location = unpacked(release);
+        let mut later = Cluster::of(1).as_processes().flags(upload_flags(&location)).start().await;
+        let header = later.endpoint(0).put("owner", "later").await.unwrap().header.unwrap();
+        eventually("a backup", async || later.client().save_backup().await).await;
+        later.stop(0).await;
+
+        let flags = restore_flags(release, &location);
+        let mut cluster = Cluster::of(1).as_processes().autopilot().flags(flags).prepare();
+        cluster.launch(0).await;
+        wait_for_page(&cluster, 0, "/readyz", &format!("{:x}-", header.cluster_id)).await;
     }
 }

@@ -4,8 +4,8 @@ use std::fs;
 
 use kvorum_testkit::eventually;
 
-use super::sockets::{SocketCluster, WITNESS_FOLDER, wait_for_release, witness_holder};
-use super::{CLUSTERS, Release, answers, files_below, write_sparse};
+use super::sockets::{AUTOPILOT, SocketCluster, WITNESS_FOLDER, wait_for_release, witness_holder};
+use super::{CLUSTERS, RECORDS, Release, answers, files_below, write_sparse};
 
 fn unpacked(release: Release) -> SocketCluster {
     let cluster = SocketCluster::new(&["m0", "m1"]);
@@ -23,6 +23,7 @@ async fn assert_has_data(release: Release, cluster: &SocketCluster, name: &str) 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 async fn the_holder_of_a_release_serves_alone_until_its_peer_has_caught_up() {
     for release in CLUSTERS {
         let mut cluster = unpacked(release);
@@ -45,6 +46,7 @@ async fn the_holder_of_a_release_serves_alone_until_its_peer_has_caught_up() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 async fn a_member_waits_for_the_holder_in_the_record_of_a_release() {
     for release in CLUSTERS {
         let mut cluster = unpacked(release);
@@ -57,6 +59,7 @@ async fn a_member_waits_for_the_holder_in_the_record_of_a_release() {
 
 /// `m1` stays down. It was away for the whole hold, so it cannot recognise the older record, and could be elected with it.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 async fn the_witness_file_of_a_release_exposes_a_record_that_was_rolled_back() {
     for release in CLUSTERS {
         let mut cluster = unpacked(release);
@@ -66,5 +69,16 @@ async fn the_witness_file_of_a_release_exposes_a_record_that_was_rolled_back() {
         cluster.launch_with_witness("m0");
         let reason = "the record is older than one that was seen";
         cluster.wait_for_page("m0", "/readyz?verbose", reason).await;
+    }
+}
+
+/// At the new URL the member would find its own record, with itself as the holder. But that record could be an outdated copy.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_holder_of_a_release_does_not_use_its_witness_at_another_url() {
+    for release in RECORDS {
+        let mut cluster = unpacked(release);
+        let witness = format!("--witness-url=file://{}", cluster.path(WITNESS_FOLDER).display());
+        cluster.launch("m0", &[&AUTOPILOT[..], &[&witness]].concat());
+        cluster.wait_for_page("m0", "/readyz?verbose", "its --witness-url has changed").await;
     }
 }
