@@ -186,7 +186,7 @@ async fn a_forced_member_forces_once_in_either_version() {
     }
 }
 
-/// The release does not know the file `lifecycle`, and must start beside it.
+/// 0.4.0 does not know the file `lifecycle`, and must start beside it. Later releases must keep the record as it is.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the released version: make upgrade"]
 async fn a_member_that_remembers_a_split_brain_is_rolled_back() {
