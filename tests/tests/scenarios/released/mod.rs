@@ -12,7 +12,7 @@ mod location;
 mod rolling;
 pub mod sockets;
 mod timelines;
-mod users;
+pub mod users;
 mod way_back;
 mod witness;
 

@@ -13,14 +13,14 @@ use kvorum_testkit::Endpoint;
 
 use super::Release;
 
-pub(super) fn client(endpoint: &Endpoint, user: &str, password: &str) -> Client {
+pub fn client(endpoint: &Endpoint, user: &str, password: &str) -> Client {
     let mut config = Config::new([endpoint.url()]);
     config.credentials = Some(Credentials { user: user.to_owned(), password: password.to_owned() });
     Client::new(config).expect("a URL is an endpoint")
 }
 
 #[track_caller]
-pub(super) fn assert_refused<T>(answer: Result<T, Error>, reason: &str) {
+pub fn assert_refused<T>(answer: Result<T, Error>, reason: &str) {
     let refusal = answer.map(drop).expect_err(reason).to_string();
     assert!(refusal.contains(reason), "{refusal}");
 }

@@ -3,6 +3,7 @@
 //! `make upgrade` builds the released versions and runs these tests with each. Each member is a process of one of two versions.
 //! The checkers are those of `tests/tests/scenarios/outside`.
 
+mod authentication;
 mod autopilot;
 mod cluster_versions;
 mod layouts;
