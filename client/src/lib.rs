@@ -194,6 +194,8 @@ mod privileges;
 mod range;
 pub mod retry;
 mod roles;
+#[doc(hidden)]
+pub mod secrets;
 mod snapshot;
 mod snapshot_base;
 mod space;

@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io;
+use std::os::unix::fs::FileExt;
 use std::time::Duration;
 
 use rustix::fs::{Advice, fadvise};
@@ -15,6 +16,28 @@ pub(crate) const LEASE_CLOCK: ClockId = ClockId::Boottime;
 /// Clock ticks per second in `/proc/PID/stat`. The kernel converts its own units to these, which are 100 per second on
 /// every architecture that Rust's standard library supports.
 const TICKS_PER_SECOND: u64 = 100;
+
+/// True if this process can change the arguments that the process list shows.
+pub const CAN_OVERWRITE_ARGUMENTS: bool = true;
+
+/// The number of the field of `/proc/PID/stat` with the address of the arguments, which is called `arg_start`.
+const ARGUMENTS_FIELD: usize = 48;
+
+/// Replaces the arguments of this process, as the process list shows them. Each of `new` has the length of its `old`.
+pub(crate) fn overwrite_arguments(old: &[Vec<u8>], new: &[Vec<u8>]) -> io::Result<()> {
+    let stat = fs::read_to_string("/proc/self/stat")?;
+    let address = field_of_stat(&stat, ARGUMENTS_FIELD).ok_or(io::ErrorKind::Unsupported)?;
+    let memory = File::options().read(true).write(true).open("/proc/self/mem")?;
+    let [old, new] = [old, new].map(|arguments| arguments.join(&0));
+    assert_eq!(old.len(), new.len(), "the arguments keep their length");
+    // Under an emulator or an explicit loader, the kernel knows other arguments than this program.
+    let mut found = vec![0; old.len()];
+    memory.read_exact_at(&mut found, address)?;
+    if found != old {
+        return Err(io::ErrorKind::Unsupported.into());
+    }
+    memory.write_all_at(&new, address)
+}
 
 /// Makes the bytes and the length of a file durable.
 pub fn sync_data(file: &File) -> io::Result<()> {
@@ -47,14 +70,17 @@ pub fn process_usage(pid: u32) -> Option<ProcessUsage> {
     })
 }
 
-/// Adds the 14th and 15th field of `/proc/PID/stat`. The second field is the program's name in brackets and may contain
-/// anything, so the fields are counted from its closing bracket.
+/// Adds the user time and the system time in `/proc/PID/stat`.
 fn cpu_of_stat(stat: &str) -> Option<Duration> {
-    let (_, rest) = stat.rsplit_once(')')?;
-    let mut fields = rest.split_ascii_whitespace().skip(11);
-    let mut ticks = || fields.next()?.parse::<u64>().ok();
-    let total = ticks()?.checked_add(ticks()?)?;
-    Some(Duration::from_millis(total * 1000 / TICKS_PER_SECOND))
+    let ticks = field_of_stat(stat, 14)?.checked_add(field_of_stat(stat, 15)?)?;
+    Some(Duration::from_millis(ticks * 1000 / TICKS_PER_SECOND))
+}
+
+/// A field of `/proc/PID/stat`, counted from 1. The second field is the program's name in brackets and may contain
+/// anything, so the fields are counted from its closing bracket.
+fn field_of_stat(stat: &str, number: usize) -> Option<u64> {
+    let (_, from_third) = stat.rsplit_once(')')?;
+    from_third.split_ascii_whitespace().nth(number - 3)?.parse().ok()
 }
 
 /// Reads a line such as `VmRSS:     1234 kB` of `/proc/PID/status`.

@@ -1,5 +1,5 @@
-//! The calls that differ between systems: the clock of leases, and for `kvorumctl` syncs and the usage of processes. This
-//! is not part of the API.
+//! The calls that differ between systems: the clock of leases, the arguments in the process list, and for `kvorumctl` syncs
+//! and the usage of processes. This is not part of the API.
 //!
 //! `linux` and `portable` have the same items; the feature `portable` selects the latter on Linux too.
 

@@ -13,9 +13,34 @@ use super::ProcessUsage;
 /// On macOS this clock also runs while the machine sleeps, unlike that of `Instant`. Elsewhere it may stop.
 pub(crate) const LEASE_CLOCK: ClockId = ClockId::Monotonic;
 
+/// True if this process can change the arguments that the process list shows.
+pub const CAN_OVERWRITE_ARGUMENTS: bool = cfg!(target_vendor = "apple");
+
 /// The errors by which a file system says that it lacks a call, as network file systems do.
 const UNSUPPORTED: [Errno; 5] =
     [Errno::NOTSUP, Errno::OPNOTSUPP, Errno::NOTTY, Errno::INVAL, Errno::NOSYS];
+
+/// Replaces the arguments of this process, as the process list shows them. Each of `new` has the length of its `old`.
+#[cfg(target_vendor = "apple")]
+#[expect(unsafe_code, reason = "the standard library gives only copies of the arguments")]
+pub(crate) fn overwrite_arguments(old: &[Vec<u8>], new: &[Vec<u8>]) -> io::Result<()> {
+    unsafe extern "C" {
+        fn _NSGetArgv() -> *mut *mut *mut std::ffi::c_char;
+    }
+    for (index, (old, new)) in old.iter().zip(new).enumerate() {
+        assert_eq!(old.len(), new.len(), "an argument keeps its length");
+        // SAFETY: `old` was read from this array, so it has a writable string of that length at `index`. The programs call this
+        // before they start a thread that reads it.
+        unsafe { (*(*_NSGetArgv()).add(index)).cast::<u8>().copy_from(new.as_ptr(), new.len()) };
+    }
+    Ok(())
+}
+
+/// Fails: other systems keep a copy of the arguments, or have no call that finds them.
+#[cfg(not(target_vendor = "apple"))]
+pub(crate) fn overwrite_arguments(_: &[Vec<u8>], _: &[Vec<u8>]) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}
 
 /// Makes the bytes and the length of a file durable.
 pub fn sync_data(file: &File) -> io::Result<()> {

@@ -20,11 +20,13 @@ mod program;
 mod session;
 mod signals;
 
+use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
 
 use commands::cli::{self, Parsed};
 use failure::Failure;
+use kvorum_client::secrets;
 use program::Program;
 
 use crate::failure::Result;
@@ -37,12 +39,13 @@ fn main() -> ExitCode {
 }
 
 fn start() -> Result {
+    let arguments: Vec<OsString> = std::env::args_os().collect();
+    secrets::hide_in_process_list();
     if Program::of_process() == Program::Etcdutl {
-        let arguments = std::env::args_os().skip(1);
-        return program::become_server("etcdutl", arguments);
+        return program::become_server("etcdutl", arguments.into_iter().skip(1));
     }
     signals::catch_if_init()?;
-    match cli::parse(std::env::args_os())? {
+    match cli::parse(arguments)? {
         Parsed::Print(text) => {
             output::terminal::standard().write_all(text.as_bytes())?;
             Ok(())

@@ -63,6 +63,7 @@ pub async fn run(matches: &ArgMatches) -> Result {
 
 async fn add(matches: &ArgMatches) -> Result {
     let [given] = names(matches, "user add command requires user name as its argument")?;
+    kvorum_client::secrets::hide_password_in_process_list(&given);
     let (name, password) = match (matches.text("new-user-password"), given.split_once(':')) {
         _ if matches.is_on("no-password") => (given.as_str(), None),
         ("", Some(("", _))) => {
