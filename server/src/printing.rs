@@ -18,10 +18,11 @@ macro_rules! outln {
     ($($argument:tt)*) => { out!("{}\n", format_args!($($argument)*)) };
 }
 
-/// Prints to standard error.
+/// Prints to standard error, without the secrets that can be recognised: an error may repeat what a user gave by mistake.
 macro_rules! err {
     ($($argument:tt)*) => {{
-        let _ = ::std::io::Write::write_fmt(&mut ::std::io::stderr(), format_args!($($argument)*));
+        let text = ::kvorum_client::secrets::redact(&format!($($argument)*));
+        let _ = ::std::io::Write::write_all(&mut ::std::io::stderr(), text.as_bytes());
     }};
 }
 

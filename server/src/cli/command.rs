@@ -12,6 +12,7 @@ use std::pin::pin;
 use std::process::ExitCode;
 
 use futures_util::FutureExt;
+use kvorum_client::secrets;
 use kvorum_consensus::FatalError::Hung;
 use kvorum_heap::Heap;
 use kvorum_policy::membership::scale_down::LEAVE_TIME_MAX;
@@ -40,7 +41,8 @@ use crate::migration::live;
 use crate::migration::live::MigrateError;
 use crate::telemetry::logging;
 
-/// Runs the executable with these arguments (without its name) and this environment.
+/// Runs the executable with these arguments (without its name) and this environment. Secrets among the arguments of the process
+/// are overwritten, so that the process list does not show them.
 pub fn run(
     arguments: impl IntoIterator<Item = OsString>,
     environment: impl IntoIterator<Item = (OsString, OsString)>,
@@ -54,7 +56,13 @@ fn run_collected(arguments: Vec<OsString>, environment: Vec<(OsString, OsString)
         Ok(action) => action,
         Err(error) => return refuse_arguments(&arguments, &error),
     };
-    if !matches!(action, Action::Serve(..) | Action::Follow(..) | Action::Dev(_))
+    // A member may execute itself again with its arguments, so `run_member` hides them after that.
+    let is_member = matches!(action, Action::Serve(..) | Action::Follow(..));
+    if !is_member {
+        secrets::hide_in_process_list();
+    }
+    if !is_member
+        && !matches!(action, Action::Dev(_))
         && let Err(error) = catch_if_init()
     {
         return failed(error);
@@ -142,13 +150,15 @@ fn run_member(
     let data_dir = &config.storage.data_dir;
     let settings = &config.resources.memory;
     let restarted = memory::restart_if_needed(data_dir, settings, environment);
+    secrets::hide_in_process_list();
     if let Err(error) = prepare(config, sets_log_format) {
         return failed(explain(error, config));
     }
     for note in notes {
-        info!("{note}");
+        info!("{}", secrets::redact(&note));
     }
     for warning in warnings.into_iter().chain(restarted.warnings) {
+        let warning = secrets::redact(&warning);
         warn!("{warning}");
     }
     let code = on_runtime(async {

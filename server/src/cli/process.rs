@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
+use kvorum_client::secrets::redact;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::{error, warn};
@@ -97,6 +98,7 @@ pub(crate) fn exit_code(done: Result<(), Failure>) -> ExitCode {
 
 /// Reports the reason why the process ends, to the log and to standard error. A terminal shows both, so it gets the reason once.
 pub(crate) fn failed(message: impl Display) -> ExitCode {
+    let message = redact(&message.to_string());
     if !logging::is_on_terminal() {
         error!("{message}");
     }

@@ -142,6 +142,85 @@ pub enum ConfigError {
         /// This member's entries in `--initial-cluster`.
         cluster: String,
     },
+    /// A setting would leave the data or a secret unprotected.
+    #[error(transparent)]
+    Protection(#[from] ProtectionError),
+}
+
+/// A setting that asks for protection and cannot give it, or that would reveal a secret. Flags are named without dashes.
+#[derive(Debug, Eq, PartialEq, thiserror::Error)]
+#[non_exhaustive]
+pub enum ProtectionError {
+    /// Settings that the member would ignore. Each has a line of the message.
+    #[error("{}", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))]
+    Ignored(Vec<IgnoredProtection>),
+    /// Certificates are demanded on a port without TLS.
+    #[error(
+        "--{flag} demands certificates, but --{urls_flag} has no https URL, so everybody would be admitted there. Use https or \
+         unixs in --{urls_flag}, or remove --{flag}"
+    )]
+    NoTlsUrl {
+        /// The flag that demands certificates.
+        flag: &'static str,
+        /// The flag with the URLs of the port.
+        urls_flag: &'static str,
+    },
+    /// Certificates are demanded on the sockets of an embedding program, which use TLS only if the member has a certificate.
+    #[error(
+        "--{flag} demands certificates, but the given sockets would not use TLS. Set `certificate` in the port's TLS settings"
+    )]
+    NoCertificate {
+        /// The flag of the setting that demands certificates.
+        flag: &'static str,
+    },
+    /// Certificates are to be checked, and no CA is named.
+    #[error(
+        "--{flag} keeps no stranger out without a CA of your own. Name that CA in --{ca_flag}, which in a configuration file is \
+         {ca_key}"
+    )]
+    NoCa {
+        /// The flag that needs the CA.
+        flag: &'static str,
+        /// The flag for the CA.
+        ca_flag: &'static str,
+        /// The key for the CA in a configuration file, and its section.
+        ca_key: String,
+    },
+    /// A CA for peers is named, and the member would not check their certificates.
+    #[error(
+        "with --peer-auto-tls, this member would connect to peers without checking them against --peer-trusted-ca-file. Set \
+         --peer-cert-file and --peer-key-file instead of --peer-auto-tls"
+    )]
+    UncheckedPeers,
+    /// A key or a token stands where the path of its file belongs.
+    #[error(
+        "--{flag} takes the path of a file, and was given a secret. Write the secret to a file, and name that file"
+    )]
+    SecretAsPath {
+        /// The flag.
+        flag: &'static str,
+    },
+    /// The file with a password is missing, and its path may be the password.
+    #[error(
+        "the file in --{flag} does not exist. Its path is not shown, because it may be the secret that belongs into the file"
+    )]
+    MissingSecretFile {
+        /// The flag.
+        flag: &'static str,
+    },
+}
+
+/// A setting that asks for protection, and that the member would ignore.
+#[derive(Debug, Eq, PartialEq, thiserror::Error)]
+#[error("{setting} asks for protection, but would be ignored: {reason}. {remedy}")]
+#[non_exhaustive]
+pub struct IgnoredProtection {
+    /// The flag, the variable, or the key with its file and line.
+    pub setting: String,
+    /// The reason why it would be ignored.
+    pub reason: &'static str,
+    /// The way to write it.
+    pub remedy: String,
 }
 
 /// Description of a valid value.

@@ -15,6 +15,7 @@
 //! | any other flag of those that asks for something missing | refused by name: ignoring it could lose a guarantee |
 //! | any other flag | refused, with the nearest known flag |
 //! | an environment variable that sets no flag of kvorum | a warning, as in etcd |
+//! | a setting that asks for protection, and is ignored or cannot take effect | refused, with the way to write it |
 //!
 //! [`read`] checks everything that does not depend on the machine. [`Config::check_bootstrap`] checks settings that
 //! matter only to a member without a log: a restarted member follows its log.
@@ -31,6 +32,7 @@ mod commands;
 mod compat;
 mod error;
 mod etcd_only;
+mod fail_closed;
 mod file;
 mod flags;
 mod model;
@@ -70,7 +72,7 @@ pub use compat::request::{
     RestoreSettings, SnapshotChain, SnapshotCommand, parse, read,
 };
 pub(crate) use error::no_members;
-pub use error::{ConfigError, SecurityError};
+pub use error::{ConfigError, IgnoredProtection, ProtectionError, SecurityError};
 pub use file::keys::FileError;
 pub use file::yaml::Fault;
 pub(crate) use flags::arguments::command_first;
@@ -78,6 +80,7 @@ pub(crate) use flags::settings::Diagnostics;
 pub use kvorum_peer::url::{Address, Scheme, ServerUrl};
 pub use kvorum_tls::{Allowed, KeyPair, Protocol, Settings as TlsSettings, Version as TlsVersion};
 pub(crate) use model::MemberConfig;
+pub(crate) use model::admission::GivenPorts;
 pub use model::audit::{AuditOptions, RequestKind};
 pub use model::auth::{AuthOptionError, AuthOptions, JwtOptions, TokenOptions};
 pub use model::autopilot::{Autopilot, Role};

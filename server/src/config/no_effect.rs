@@ -5,7 +5,7 @@
 //! | a variable or a key of an older etcd | if it asks for something missing, is invalid, or contradicts the present name |
 //! | settings of the bootstrap | on a member that has data |
 //! | an invalid setting of traces, TLS or compaction | while that feature is off |
-//! | an unknown option within `--auth-token` or the rotation of the log | always |
+//! | an unknown option within the rotation of the log | always |
 //!
 //! On the command line etcd 3.7 refuses the flags of older versions, so the first row does not hold there.
 
@@ -18,7 +18,7 @@ use super::flags::settings::{Diagnostics, Settings, parse_switch};
 use super::flags::table::{FLAGS, Flag, Kind, both_names};
 use super::flags::units::parse_time;
 use super::model::initial_cluster::InitialCluster;
-use super::model::{auth, logs, security, traces};
+use super::model::{logs, security, traces};
 
 /// Flags for which etcd takes an empty value as the default.
 const EMPTY_IS_DEFAULT: [&str; 3] = ["auto-compaction-retention", "log-format", "log-level"];
@@ -123,7 +123,7 @@ fn invalid_and_unused(settings: &Settings) -> Vec<(&'static str, &'static str)> 
     }
     let pair = ["cert-file", "key-file"];
     let is_half_a_pair = settings.text(pair[0]).is_some() != settings.text(pair[1]).is_some();
-    if is_half_a_pair && !serves_clients_with_tls(settings) {
+    if is_half_a_pair && !settings.has_client_tls() {
         unused.extend(pair.map(|flag| (flag, "no URL for clients uses TLS")));
     }
 
@@ -137,35 +137,15 @@ fn invalid_and_unused(settings: &Settings) -> Vec<(&'static str, &'static str)> 
     unused
 }
 
-fn serves_clients_with_tls(settings: &Settings) -> bool {
-    let flags = ["listen-client-urls", "listen-client-http-urls", "listen-metrics-urls"];
-    let lists = flags.into_iter().filter_map(|flag| settings.urls(flag).ok()?);
-    lists.flatten().any(|url| url.is_tls())
-}
-
-/// Removes unknown options from the flags that hold several.
+/// Removes unknown options from the rotation of the log.
 fn remove_unknown_options(settings: &mut Settings, diagnostics: &mut Diagnostics) {
-    let mut ignore = |flag: &str, name: &str| {
-        diagnostics.ignore(&format!("the option {name:?} of --{flag}"), "there is no such option");
-    };
-    if let Some(text) = settings.text("auth-token") {
-        let mut known = Vec::new();
-        for option in text.split(',') {
-            match option.split_once('=') {
-                Some((name, _)) if !known.is_empty() && !auth::JWT_OPTIONS.contains(&name) => {
-                    ignore("auth-token", name);
-                }
-                _ => known.push(option),
-            }
-        }
-        settings.replace("auth-token", known.join(","));
-    }
     let rotation = settings.text(logs::ROTATION).map(serde_json::from_str::<Map<String, Value>>);
     if let Some(Ok(mut options)) = rotation {
         options.retain(|name, _| {
             let is_known = logs::ROTATION_OPTIONS.contains(&name.to_ascii_lowercase().as_str());
             if !is_known {
-                ignore(logs::ROTATION, name);
+                let source = format!("the option {name:?} of --{}", logs::ROTATION);
+                diagnostics.ignore(&source, "there is no such option");
             }
             is_known
         });

@@ -1,6 +1,6 @@
 //! Errors of the command line and of all settings, with the position in the configuration file.
 
-use super::error::{ConfigError, SecurityError};
+use super::error::{ConfigError, ProtectionError, SecurityError};
 use super::file::keys::FileError;
 use super::flags::settings::Settings;
 use super::model::auth::AuthOptionError;
@@ -105,6 +105,11 @@ fn line_of(error: &ConfigError, settings: &Settings) -> Option<usize> {
         | ConfigError::NoHost { url, .. }
         | ConfigError::Unbindable(url) => settings.line_with(url),
         ConfigError::ZeroTime(flag) | ConfigError::TooLarge { flag, .. } => settings.line_of(flag),
+        ConfigError::Protection(
+            ProtectionError::NoTlsUrl { flag, .. }
+            | ProtectionError::NoCa { flag, .. }
+            | ProtectionError::SecretAsPath { flag },
+        ) => settings.line_of(flag),
         ConfigError::ElectionTooLong(_) => settings.line_of("election-timeout"),
         ConfigError::ElectionTooShort { .. } => {
             settings.line_of("election-timeout").or_else(|| settings.line_of("heartbeat-interval"))

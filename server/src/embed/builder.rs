@@ -234,6 +234,8 @@ impl Builder {
     }
 
     /// Certificates for clients. They are used by `https` URLs and by the sockets of [`Builder::client_listeners`].
+    ///
+    /// [`Builder::start`] fails if `client_auth` or `allowed` is set without `trusted_ca`, or for a port that does not use TLS.
     pub fn client_tls(mut self, settings: TlsSettings) -> Builder {
         self.spec.config.security.clients.tls = Some(settings);
         self

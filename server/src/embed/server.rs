@@ -13,6 +13,7 @@ use kvorum_types::MemberId;
 use tokio::sync::{oneshot, watch};
 
 use super::builder::Builder;
+use crate::config::{ConfigError, GivenPorts};
 use crate::member::error::{FatalError, StartError};
 use crate::member::lifecycle::{self, Started, Stop};
 use crate::member::spec::MemberSpec;
@@ -80,6 +81,12 @@ impl Builder {
         if !self.is_data_dir_set {
             return Err(StartError::NoDataDir);
         }
+        let MemberSpec { config, sockets, .. } = &self.spec;
+        let given =
+            GivenPorts { clients: !sockets.clients.is_empty(), peers: !sockets.peers.is_empty() };
+        config.check_admission(given).map_err(ConfigError::from)?;
+        config.check_paths_for_keys().map_err(ConfigError::from)?;
+        config.check_paths_for_passwords().map_err(ConfigError::from)?;
         Server::run(self.spec).await
     }
 }

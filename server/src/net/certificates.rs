@@ -134,7 +134,9 @@ fn load_port(
     protocols: &[&str],
     uris: Option<AllowedUris>,
 ) -> Result<Option<Arc<Tls>>, TlsError> {
-    let Some(mut settings) = port.tls.clone() else { return Ok(None) };
+    let Some(mut settings) = port.tls.clone().or(port.auto.then(Settings::default)) else {
+        return Ok(None);
+    };
     if port.auto && settings.certificate.is_none() {
         settings.certificate = Some(automatic(dir, hosts, validity)?);
         // Every member has a CA of its own then.

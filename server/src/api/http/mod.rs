@@ -8,7 +8,7 @@
 //! | `/livez/<check>`, `/readyz/<check>` | a single check |
 //! | `/version` | JSON |
 //! | `/metrics` | Prometheus text, or OpenMetrics if requested; 503 if too many scrapes are pending |
-//! | `/debug/vars` | JSON: command line and process id |
+//! | `/debug/vars` | JSON: the command line without its secrets, and the process id |
 //! | `/debug/pprof/...` | [`profiles`] of the process, with `--enable-pprof` |
 //! | `/v3/...` | etcd's API as JSON |
 //! | `/console/` | a page for operators, with `--console` |
@@ -21,7 +21,6 @@
 mod accept;
 mod access;
 mod checks;
-mod command_line;
 #[cfg(feature = "console")]
 mod console;
 #[cfg(feature = "gateway")]

@@ -144,7 +144,7 @@ fn file(bytes: Vec<u8>) -> Response<ReplyBody> {
 
 /// The words of the command line with a NUL between them, as Go programs send it.
 fn command_line() -> String {
-    super::command_line::words().join("\0")
+    kvorum_client::secrets::redacted_arguments().join("\0")
 }
 
 /// Measures for `duration` and returns a pprof file. Dropping the future ends the measurement.

@@ -4,11 +4,12 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 use http::{HeaderMap, Method, Request, Response, StatusCode};
+use kvorum_client::secrets::redacted_arguments;
 use kvorum_metrics::Registry;
 use serde_json::json;
 
 use super::query::Query;
-use super::{accept, access, checks, command_line, health, paths, respond};
+use super::{accept, access, checks, health, paths, respond};
 use crate::api::grpc::{CallBody, Context, GrpcService, ReplyBody};
 use crate::config::version::{Versions, reported};
 use crate::config::{ConsoleAccess, GatewayOptions};
@@ -188,7 +189,7 @@ async fn metrics(context: &Context, headers: &HeaderMap) -> Response<ReplyBody> 
 
 /// Part of Go's expvar page.
 fn variables() -> String {
-    json!({ "cmdline": command_line::words(), "pid": std::process::id() }).to_string()
+    json!({ "cmdline": redacted_arguments(), "pid": std::process::id() }).to_string()
 }
 
 fn version(is_downgrading: bool) -> String {

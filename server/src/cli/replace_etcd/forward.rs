@@ -111,7 +111,7 @@ async fn begin(settings: &ReplaceEtcdSettings) -> Result<Record, Failure> {
     let kvorum = Unit::named(KVORUM);
     let grants = Grants::plan(config.input_files(), kvorum.account()?)?;
 
-    let variables = settings_file::lines(&etcd.settings.variables);
+    let variables = settings_file::lines_without_secrets(&etcd.settings.variables);
     plan.steps.push(format!("write etcd's settings to {}:\n{variables}", settings_file::PATH));
     for file in &grants.files {
         plan.steps.push(format!("let the user kvorum read {}, by an ACL", file.display()));

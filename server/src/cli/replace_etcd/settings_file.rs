@@ -4,9 +4,11 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
+use kvorum_client::secrets::REDACTED;
 use kvorum_disk::{RealDisk, write_atomically};
 
 use super::systemctl::{KVORUM, Unit};
@@ -17,6 +19,9 @@ pub(super) const PATH: &str = "/etc/default/kvorum";
 
 /// The data directory of the package, for a file that names none.
 const DATA_DIR: &str = "/var/lib/kvorum";
+
+/// The bits of a file's mode that give access to all users.
+const ACCESS_OF_OTHERS: u32 = 0o007;
 
 const BEGIN: &str =
     "# Begin of etcd's settings, written by `kvorum replace-etcd`. They override the lines above.";
@@ -82,13 +87,22 @@ impl SettingsFile {
         }
     }
 
-    /// Durable on return. The file keeps its mode, because it may hold credentials.
+    /// Durable on return.
     pub(super) fn save(&self) -> Result<(), Failure> {
         let path = Path::new(PATH).canonicalize().unwrap_or(PATH.into());
-        let before = fs::metadata(&path);
-        write_atomically(&RealDisk::new(), &path, &[self.0.as_bytes()])
-            .and_then(|()| before.map_or(Ok(()), |it| fs::set_permissions(&path, it.permissions())))
-            .map_err(|error| format!("cannot write {PATH}: {error}").into())
+        self.save_as(&path).map_err(|error| format!("cannot write {PATH}: {error}").into())
+    }
+
+    /// The file may hold credentials, and systemd reads it as root. So it gets mode 0600, unless its mode keeps others out already.
+    fn save_as(&self, path: &Path) -> io::Result<()> {
+        let before = fs::metadata(path).map(|metadata| metadata.permissions());
+        write_atomically(&RealDisk::new(), path, &[self.0.as_bytes()])?;
+        match before {
+            Ok(private) if private.mode() & ACCESS_OF_OTHERS == 0 => {
+                fs::set_permissions(path, private)
+            }
+            _ => Ok(()),
+        }
     }
 
     fn variables(&self) -> BTreeMap<String, String> {
@@ -134,8 +148,17 @@ fn other_source() -> Result<Option<&'static str>, Failure> {
     Ok(changed.into_iter().find_map(|(property, is_changed)| is_changed.then_some(property)))
 }
 
+/// A line for each variable, for the plan.
+pub(super) fn lines_without_secrets(variables: &BTreeMap<String, String>) -> String {
+    let mut variables = variables.clone();
+    if let Some(token) = variables.get_mut("KVORUM_INITIAL_CLUSTER_TOKEN") {
+        *token = REDACTED.to_owned();
+    }
+    lines(&variables)
+}
+
 /// A line for each variable.
-pub(super) fn lines(variables: &BTreeMap<String, String>) -> String {
+fn lines(variables: &BTreeMap<String, String>) -> String {
     variables.iter().map(|(name, value)| format!("{name}={}\n", quote(value))).collect()
 }
 
@@ -181,6 +204,25 @@ mod tests {
             variables(&[("KVORUM_DATA_DIR", "/a b"), ("KVORUM_NAME", json), ("KVORUM_NODE", "de")])
         );
         assert!(second.0.starts_with("# Mine.") && second.0.matches(BEGIN).count() == 1);
+    }
+
+    #[test]
+    fn a_saved_file_is_closed_to_other_users() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("kvorum");
+        for (before, expected) in [(None, 0o600), (Some(0o644), 0o600), (Some(0o640), 0o640)] {
+            if let Some(mode) = before {
+                fs::set_permissions(&path, fs::Permissions::from_mode(mode)).unwrap();
+            }
+            SettingsFile(String::new()).save_as(&path).unwrap();
+            assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, expected);
+        }
+    }
+
+    #[test]
+    fn the_plan_does_not_show_the_cluster_token() {
+        let variables = variables(&[("KVORUM_INITIAL_CLUSTER_TOKEN", "sesame")]);
+        assert!(!lines_without_secrets(&variables).contains("sesame"));
     }
 
     #[test]

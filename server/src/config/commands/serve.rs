@@ -5,11 +5,15 @@ use std::ffi::OsString;
 
 use crate::config::error::ConfigError;
 use crate::config::etcd_only::check_etcd_only;
+use crate::config::fail_closed;
 use crate::config::file::keys;
 use crate::config::flags::arguments::{Asked, collect_flags};
 use crate::config::flags::help;
-use crate::config::flags::settings::{Diagnostics, EtcdOnlySetting, Settings, has_prefix};
+use crate::config::flags::settings::{
+    Diagnostics, EtcdOnlySetting, Settings, has_prefix, unknown_variables,
+};
 use crate::config::flags::table::find;
+use crate::config::model::admission::GivenPorts;
 use crate::config::model::{
     MemberConfig, audit, auth, autopilot, backup, clients, external, feature_gates, gateway, logs,
     maintenance, raft, resources, security, telemetry, traces,
@@ -84,7 +88,10 @@ impl Sources {
                 (given, diagnostics)
             }
         };
-        settings.set_root_password(&environment);
+        settings.set_root_password(&environment)?;
+        diagnostics.unused.extend(unknown_variables(&environment));
+        let is_image = matches!(packaging, Packaging::Image(_));
+        fail_closed::check(&diagnostics.unused, &settings, is_image).map_err(ConfigError::from)?;
         packaging.complete(&mut settings, &environment, &mut diagnostics)?;
         check_etcd_only(etcd_only, &settings, &mut diagnostics)?;
         no_effect::set_aside(&mut settings, &mut diagnostics);
@@ -101,7 +108,9 @@ fn from_file(
     environment: &BTreeMap<String, String>,
 ) -> Result<(Settings, Diagnostics), RequestError> {
     let (mut settings, mut diagnostics) = keys::read(path)?;
-    let mut ignored = settings.add_own(given, environment)?;
+    let unused = settings.add_own(given, environment)?;
+    let mut ignored: Vec<String> = unused.iter().map(|setting| setting.source.clone()).collect();
+    diagnostics.unused.extend(unused);
     ignored.extend(etcd_only.into_iter().map(|flag| flag.source));
     diagnostics.notes.push(format!("settings come from the configuration file {path}"));
     if !ignored.is_empty() {
@@ -127,7 +136,7 @@ pub(super) fn member(
     config.security = security::read(settings)?;
     config.gateway = gateway::gateway(settings)?;
     config.security.check(&config.network, &config.gateway)?;
-    diagnostics.warnings.extend(config.security.warnings(&config.network, &config.bootstrap));
+    diagnostics.warnings.extend(config.security_warnings());
     diagnostics
         .warnings
         .extend(gateway::warnings(&config.gateway, &config.network.listen_client_urls));
@@ -140,6 +149,7 @@ pub(super) fn member(
     diagnostics.warnings.extend(auth_warnings);
     config.external = external::read(settings)?;
     config.external.check(&config.security)?;
+    config.check_admission(GivenPorts::default()).map_err(ConfigError::from)?;
     if settings.text("discovery-srv").is_some() && settings.text("initial-cluster").is_some() {
         return Err(RequestError::ManyBootstraps);
     }
@@ -149,6 +159,7 @@ pub(super) fn member(
     config.check_role()?;
     config.backup = backup::read(settings, diagnostics)?;
     config.check_backup()?;
+    config.check_paths_for_keys().map_err(ConfigError::from)?;
     Ok(config)
 }
 

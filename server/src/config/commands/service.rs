@@ -9,6 +9,7 @@ use crate::config::flags::arguments::collect_flags;
 use crate::config::flags::settings::{Settings, variable_name};
 use crate::config::flags::table::{DEFAULT_CLIENT_URL, find};
 use crate::config::model::MemberConfig;
+use crate::config::model::auth::TokenOptions;
 use crate::config::request_error::RequestError;
 
 /// The flags that are about etcd's own files or its first start. kvorum.service does not get them.
@@ -60,6 +61,13 @@ impl EtcdSettings {
             return Err(ConfigError::Unsupported(vec!["--enable-v2=true".to_owned()]).into());
         }
         let config = member(&settings, &mut diagnostics)?;
+        // An empty variable counts as unset, so the service would accept passwords again.
+        if config.auth.tokens == TokenOptions::Off {
+            return Err(ConfigError::Unsupported(vec![
+                "an empty --auth-token in a service".to_owned(),
+            ])
+            .into());
+        }
         Ok(EtcdSettings { config, variables: variables(&settings), warnings: diagnostics.warnings })
     }
 }
@@ -141,6 +149,22 @@ mod tests {
         };
         assert!(read("true").unwrap_err().to_string().contains("--enable-v2"));
         assert_eq!(read("false"), Ok(()));
+    }
+
+    /// `replace-etcd` reads the settings for its plan, while etcd still runs.
+    #[test]
+    fn an_etcd_whose_protection_would_not_take_effect_is_refused() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "client-cert-auth: true\n").unwrap();
+        for (flag, expected) in [
+            (format!("--config-file={}", file.path().display()), "outside its section"),
+            ("--peer-client-cert-auth".to_owned(), "--listen-peer-urls has no https URL"),
+            ("--auth-token=".to_owned(), "an empty --auth-token"),
+        ] {
+            let read = EtcdSettings::read(vec![flag], BTreeMap::new(), Path::new("/no/data"));
+            let refusal = read.map(drop).unwrap_err().to_string();
+            assert!(refusal.contains(expected), "{refusal}");
+        }
     }
 
     #[test]

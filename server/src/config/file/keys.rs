@@ -11,15 +11,20 @@
 //! | a key that nobody knows | a warning, as it may be a typing error; etcd ignores it silently |
 //! | a key outside its section | a warning; etcd ignores it silently |
 //! | a key twice | the last one counts, as in etcd, with a warning |
+//!
+//! A key that does not count is also reported as an [`UnusedSetting`], which stops the start if it asks for protection.
 
 use std::{fs, io};
 
 use super::yaml::{self, Entry, Fault};
 use crate::config::error::ConfigError;
 use crate::config::etcd_only::check_etcd_only;
+use crate::config::flags::sections::{CLIENT_SECTION, DISCOVERY_SECTION, PEER_SECTION, section_of};
 use crate::config::flags::settings::{Diagnostics, EtcdOnlySetting, Settings};
+use crate::config::flags::spelling::intended_flag;
 use crate::config::flags::table::{Flag, Kind, find, find_unsupported, nearest};
-use crate::config::flags::units::parse_number;
+use crate::config::flags::units::{is_off, parse_number};
+use crate::config::flags::unused::{Cause, UnusedSetting};
 
 /// Maximum size of a configuration file.
 const FILE_BYTES_MAX: u64 = 1 << 20;
@@ -46,18 +51,6 @@ pub enum FileError {
         /// The fault.
         fault: Fault,
     },
-    /// Never returned: a setting outside its section gives a warning.
-    #[error("{path}:{line}: {key} belongs into the section {section}")]
-    Misplaced {
-        /// The path, as it was given.
-        path: String,
-        /// The line, from 1.
-        line: usize,
-        /// The key.
-        key: String,
-        /// The section.
-        section: &'static str,
-    },
     /// A setting that kvorum lacks.
     #[error("{path}:{line}: {error}")]
     Unsupported {
@@ -79,9 +72,6 @@ enum Meaning {
     In(&'static str),
 }
 
-const CLIENT_SECTION: &str = "client-transport-security";
-const PEER_SECTION: &str = "peer-transport-security";
-const DISCOVERY_SECTION: &str = "discovery-config";
 const SECTIONS: [&str; 4] = [CLIENT_SECTION, PEER_SECTION, "socket-options", DISCOVERY_SECTION];
 
 /// Reads the settings of the file.
@@ -91,15 +81,21 @@ pub(crate) fn read(path: &str) -> Result<(Settings, Diagnostics), FileError> {
         reason: error.to_string(),
     })?;
     let faulty = |(line, fault)| FileError::Fault { path: path.to_owned(), line, fault };
-    let entries = yaml::entries(&yaml::decode(&bytes).map_err(faulty)?).map_err(faulty)?;
+    let text = yaml::decode(&bytes).map_err(faulty)?;
+    let entries = yaml::entries(&text).map_err(faulty)?;
     let mut settings = Settings::default();
     let mut diagnostics = Diagnostics::default();
     settings.is_file = true;
     let mut etcd_only = Vec::new();
     for entry in entries {
         let line = entry.line;
-        let added = add(path, entry, &mut settings, &mut diagnostics);
+        let added = add(path, &entry, &mut settings, &mut diagnostics);
         etcd_only.extend(added.map_err(|fault| faulty((line, fault)))?.map(|found| (line, found)));
+    }
+    for entry in yaml::later_entries(&text) {
+        let setting = unused(path, &entry, Cause::LaterDocument);
+        diagnostics.ignore(&setting.source, "it is not in the first YAML document");
+        diagnostics.unused.push(setting);
     }
     // These are checked last: the data directory may stand anywhere in the file.
     for (line, setting) in etcd_only {
@@ -121,33 +117,38 @@ fn read_bytes(path: &str) -> io::Result<Vec<u8>> {
 /// Sets the flag of one entry. Returns the setting if only etcd has it.
 fn add(
     path: &str,
-    entry: Entry,
+    entry: &Entry,
     settings: &mut Settings,
     diagnostics: &mut Diagnostics,
 ) -> Result<Option<EtcdOnlySetting>, Fault> {
-    let Entry { section, key, value, line } = entry;
-    // A key may begin with a character that looks like a space.
-    let label = match &section {
-        Some(section) => format!("{}.{}", section.escape_debug(), key.escape_debug()),
-        None => key.escape_debug().to_string(),
-    };
-    let name = match meaning(section.as_deref(), &key) {
+    let label = entry.label();
+    let line = entry.line;
+    let name = match meaning(entry.section.as_deref(), &entry.key) {
         Some(Meaning::Flag(name)) => name,
         Some(Meaning::In(section)) => {
             diagnostics.warnings.push(format!(
                 "{path}:{line}: {label} is ignored: it belongs into the section {section}"
             ));
+            diagnostics.unused.push(unused(path, entry, Cause::WrongSection));
             return Ok(None);
         }
         None => {
-            let nearest = nearest(&key);
+            let nearest = nearest(&entry.key);
             diagnostics.warnings.push(format!(
                 "{path}:{line}: unknown setting {label} is ignored; the nearest is {nearest}"
             ));
+            // The credentials for a discovery service protect nothing here.
+            if entry.section.as_deref() != Some(DISCOVERY_SECTION) {
+                diagnostics.unused.push(unused(path, entry, Cause::UnknownKey));
+            }
             return Ok(None);
         }
     };
-    let value = value?;
+    let value = entry.value.clone()?;
+    // `client-cert-auth:true` lacks a space, so YAML reads it as the value of the section above it.
+    if matches!(entry.key.as_str(), CLIENT_SECTION | PEER_SECTION) && !is_off(&value) {
+        return Err(Fault::NoSetting);
+    }
     // As in etcd, an empty value is the default.
     if value.is_empty() || SECTIONS.contains(&name.as_str()) {
         return Ok(None);
@@ -161,10 +162,12 @@ fn add(
             "{path}:{line}: {label} has a leading zero, so it is octal as in etcd: {written}"
         ));
     }
-    if let Some(earlier) = settings.set_from_file(flag, written, (label.clone(), line)) {
+    if let Some((earlier, value)) = settings.set_from_file(flag, written, (label.clone(), line)) {
         diagnostics.warnings.push(format!(
             "{path}:{line}: {label} is set a second time, line {earlier} does not count"
         ));
+        let entry = Entry { value: Ok(value), line: earlier, ..entry.clone() };
+        diagnostics.unused.push(unused(path, &entry, Cause::Repeated));
     }
     Ok(None)
 }
@@ -214,18 +217,28 @@ fn meaning(section: Option<&str>, key: &str) -> Option<Meaning> {
     (is_section || is_flag && is_right).then_some(Meaning::Flag(name))
 }
 
-/// The section in which a flag of TLS or of v3 discovery is set.
-fn section_of(flag: &str) -> Option<&'static str> {
-    match flag {
-        "discovery-endpoints" | "discovery-token" => Some(DISCOVERY_SECTION),
-        "cert-file" | "key-file" | "trusted-ca-file" | "auto-tls" => Some(CLIENT_SECTION),
-        "peer-auto-tls" | "peer-trusted-ca-file" | "peer-skip-client-san-verification" => {
-            Some(PEER_SECTION)
+/// The record of an entry that sets nothing.
+fn unused(path: &str, entry: &Entry, cause: Cause) -> UnusedSetting {
+    let key = &entry.key;
+    let names = match entry.section.as_deref() {
+        None => vec![key.clone()],
+        Some(section) if section.contains("peer") => {
+            vec![format!("peer-{key}"), format!("peer-cert-{key}"), key.clone()]
         }
-        _ if flag.starts_with("client-c") || flag.starts_with("client-key") => Some(CLIENT_SECTION),
-        _ if flag.starts_with("peer-c") || flag.starts_with("peer-key") => Some(PEER_SECTION),
-        _ => None,
-    }
+        Some(section) if section.contains("client") => {
+            vec![key.clone(), format!("client-cert-{key}"), format!("client-{key}")]
+        }
+        Some(section) => vec![format!("{section}-{key}"), key.clone()],
+    };
+    let flag = intended_flag(&names);
+    let value = match (&entry.value, flag) {
+        (Ok(value), Some(flag)) => as_flag(flag, value),
+        (Ok(value), None) => value.clone(),
+        // Something stands there, such as further levels of keys.
+        (Err(fault), _) => fault.to_string(),
+    };
+    let name = entry.label();
+    UnusedSetting { source: format!("{path}:{}: {name}", entry.line), name, flag, value, cause }
 }
 
 /// Writes a value of YAML as the flag has it.
@@ -265,6 +278,8 @@ fn is_octal(value: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::flags::sections::key_of;
+    use crate::config::flags::table::FLAGS;
 
     #[test]
     fn keys_set_the_flags_of_their_section() {
@@ -303,6 +318,14 @@ mod tests {
                     "{section:?} {key}"
                 );
             }
+        }
+    }
+
+    #[test]
+    fn the_key_that_a_message_recommends_sets_the_flag() {
+        for flag in FLAGS.iter().filter(|flag| flag.protection.is_some()) {
+            let found = meaning(section_of(flag.name), key_of(flag.name));
+            assert_eq!(found, Some(Meaning::Flag(flag.name.to_owned())));
         }
     }
 

@@ -12,8 +12,9 @@
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::iter::from_fn;
 
-use saphyr_parser::{Event, Parser, ScalarStyle, ScanError};
+use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, StrInput};
 
 /// Maximum size of the settings with all aliases resolved. A short file can repeat a long value many times.
 const EXPANDED_BYTES_MAX: usize = 4 << 20;
@@ -40,6 +41,16 @@ pub(crate) struct Entry {
     pub(crate) value: Result<String, Fault>,
     /// The line of the key, from 1.
     pub(crate) line: usize,
+}
+
+impl Entry {
+    /// The key after its section, for a message. A key may begin with a character that looks like a space, so those are escaped.
+    pub(crate) fn label(&self) -> String {
+        match &self.section {
+            Some(section) => format!("{}.{}", section.escape_debug(), self.key.escape_debug()),
+            None => self.key.escape_debug().to_string(),
+        }
+    }
 }
 
 /// A fault in the form of the file.
@@ -136,17 +147,38 @@ fn indent_brackets(text: &str) -> String {
 }
 
 fn parse(text: &str) -> Result<Vec<Entry>, (usize, Fault)> {
-    let mut document = Document::default();
-    let mut parser = Parser::new_from_str(text);
+    let first = next_document(&mut Parser::new_from_str(text), text, &mut 0)?;
+    Ok(first.unwrap_or_default())
+}
+
+/// Reads the values of the documents after the first, up to a fault. As in etcd they set nothing, so a fault there is no error.
+pub(crate) fn later_entries(text: &str) -> Vec<Entry> {
+    let text = indent_brackets(text);
+    let mut parser = Parser::new_from_str(&text);
+    let mut expanded_bytes = 0;
+    let documents = from_fn(|| next_document(&mut parser, &text, &mut expanded_bytes).ok()?);
+    documents.skip(1).flatten().collect()
+}
+
+/// Reads one document; `None` at the end of the text. `expanded_bytes` is the sum for all documents so far.
+fn next_document<'a>(
+    parser: &mut Parser<'a, StrInput<'a>>,
+    text: &str,
+    expanded_bytes: &mut usize,
+) -> Result<Option<Vec<Entry>>, (usize, Fault)> {
+    let mut document =
+        Document { expanded_bytes: Cell::new(*expanded_bytes), ..Document::default() };
     while let Some(next) = parser.next_event() {
         let (event, span) = next.map_err(|error| syntax_fault(text, &error))?;
-        if matches!(event, Event::DocumentEnd | Event::StreamEnd) {
-            break;
+        if matches!(event, Event::DocumentEnd) {
+            let entries = document.entries()?;
+            *expanded_bytes = document.expanded_bytes.get();
+            return Ok(Some(entries));
         }
         let line = span.start.line();
         document.take(event, line).map_err(|fault| (line, fault))?;
     }
-    document.entries()
+    Ok(None)
 }
 
 /// Explains an error of the parser. A tab looks like spaces, so it is named if it begins the line.

@@ -1,5 +1,7 @@
 //! Flags of etcd that kvorum accepts although it lacks them, because nothing needs doing for them.
 
+use super::units::is_off;
+
 /// Syntax of a flag that only etcd has.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Arity {
@@ -118,12 +120,9 @@ pub(crate) fn find(name: &str) -> Option<&'static IgnoredFlag> {
 ///
 /// Every flag that only etcd has may be unset, and every such switch turned off.
 pub(crate) fn log_line(name: &str, source: &str, value: &str) -> Option<String> {
-    // A configuration file may also say `no` and `off`.
-    let is_off =
-        matches!(&*value.to_ascii_lowercase(), "" | "0" | "f" | "false" | "n" | "no" | "off");
     let reason = match find(name) {
         Some(flag) if flag.accepted.is_empty() || flag.accepted.contains(&value) => flag.reason,
-        _ if is_off => "it turns off what kvorum does not have",
+        _ if is_off(value) => "it turns off what kvorum does not have",
         _ => return None,
     };
     let value = if matches!(name, "discovery-password" | "discovery-user") { "..." } else { value };

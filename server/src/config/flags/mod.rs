@@ -3,6 +3,10 @@
 pub(super) mod arguments;
 pub(super) mod help;
 pub(super) mod ignored;
+pub(super) mod protection;
+pub(super) mod sections;
 pub(super) mod settings;
+pub(super) mod spelling;
 pub(super) mod table;
 pub(super) mod units;
+pub(super) mod unused;

@@ -4,10 +4,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kvorum_auth::Secret;
+use kvorum_client::secrets::REDACTED;
 use kvorum_peer::url::ServerUrl;
 
+use super::spelling::intended_flag;
 use super::table::{FLAGS, Flag, Kind, both_names, find, find_unsupported};
 use super::units::{parse_bytes, parse_number, parse_time, parse_time_in};
+use super::unused::{Cause, UnusedSetting};
 use crate::config::error::{BadValue, ConfigError};
 
 /// Prefixes of environment variables that set flags, in order of precedence.
@@ -16,6 +19,9 @@ const PREFIXES: [&str; 2] = ["KVORUM", "ETCD"];
 /// The variables with root's password, as Bitnami's image has one. It has no flag, which every user could read in `ps`.
 pub(crate) const ROOT_PASSWORD_VARIABLES: [&str; 2] =
     ["KVORUM_ROOT_PASSWORD", "ETCD_ROOT_PASSWORD"];
+
+/// Bitnami's scripts pass this variable to their own `etcdctl`. It protects nothing.
+const BITNAMI_CLIENT_FLAGS: &str = "ETCD_EXTRA_AUTH_FLAGS";
 
 /// The source of a value that the packaging has chosen.
 const IMPLIED: &str = "the default of --packaging";
@@ -45,6 +51,8 @@ pub(crate) struct Diagnostics {
     /// Settings for which nothing needs doing.
     pub(crate) notes: Vec<String>,
     pub(crate) warnings: Vec<String>,
+    /// The settings that are not applied. Each has a warning too.
+    pub(crate) unused: Vec<UnusedSetting>,
     /// True if a setting would have made etcd serve the v2 API.
     pub(crate) enables_v2: bool,
     /// True if `--log-format` is set. Otherwise the format depends on where the log goes.
@@ -85,15 +93,16 @@ impl Settings {
         self.values.insert(flag.name, Setting { value, source, line: None });
     }
 
-    /// Sets a value from the configuration file. As in etcd, the last one wins. Returns the line of an earlier one.
+    /// Sets a value from the configuration file. As in etcd, the last one wins. Returns the line and the value of an earlier one.
     pub(crate) fn set_from_file(
         &mut self,
         flag: &'static Flag,
         value: String,
         (key, line): (String, usize),
-    ) -> Option<usize> {
+    ) -> Option<(usize, String)> {
         let setting = Setting { value, source: key, line: Some(line) };
-        self.values.insert(flag.name, setting)?.line
+        let earlier = self.values.insert(flag.name, setting)?;
+        Some((earlier.line?, earlier.value))
     }
 
     /// Sets values from the environment, and returns the variables that only etcd has. An empty variable counts as unset.
@@ -117,9 +126,18 @@ impl Settings {
     }
 
     /// Takes root's password from the environment. It counts beside a configuration file too.
-    pub(crate) fn set_root_password(&mut self, environment: &BTreeMap<String, String>) {
-        let mut values = ROOT_PASSWORD_VARIABLES.iter().filter_map(|name| environment.get(*name));
-        self.root_password = values.find(|value| !value.is_empty()).cloned().map(Secret::new);
+    pub(crate) fn set_root_password(
+        &mut self,
+        environment: &BTreeMap<String, String>,
+    ) -> Result<(), ConfigError> {
+        let value_of = |name| environment.get(name).filter(|value| !value.is_empty());
+        let [own, etcds] = ROOT_PASSWORD_VARIABLES.map(value_of);
+        if own.zip(etcds).is_some_and(|(own, etcds)| own != etcds) {
+            let [first, second] = ROOT_PASSWORD_VARIABLES.map(str::to_owned);
+            return Err(ConfigError::Conflict { first, second });
+        }
+        self.root_password = own.or(etcds).cloned().map(Secret::new);
+        Ok(())
     }
 
     /// Sets a flag that the operator has left unset to the default of the packaging.
@@ -151,12 +169,12 @@ impl Settings {
     }
 
     /// Adds the flags and variables that count beside a configuration file, which are those that no etcd has. Returns
-    /// the names of the others.
+    /// the others.
     pub(crate) fn add_own(
         &mut self,
         given: Settings,
         environment: &BTreeMap<String, String>,
-    ) -> Result<Vec<String>, ConfigError> {
+    ) -> Result<Vec<UnusedSetting>, ConfigError> {
         let mut ignored = Vec::new();
         for flag in FLAGS.iter().filter(|flag| !matches!(flag.name, "config-file" | "version")) {
             let written = given.values.get(flag.name).cloned();
@@ -164,7 +182,13 @@ impl Settings {
                 if flag.is_own() {
                     self.add(flag, found)?;
                 } else {
-                    ignored.push(found.source);
+                    ignored.push(UnusedSetting {
+                        name: found.source.clone(),
+                        source: found.source,
+                        flag: Some(flag),
+                        value: found.value,
+                        cause: Cause::BesideFile,
+                    });
                 }
             }
         }
@@ -290,6 +314,17 @@ impl Settings {
         self.read(name, |text| ServerUrl::parse_list(text).map_err(BadValue::Url))
     }
 
+    /// True if a flag has a URL with TLS.
+    pub(crate) fn has_tls_url(&self, name: &str) -> bool {
+        matches!(self.urls(name), Ok(Some(urls)) if urls.iter().any(ServerUrl::is_tls))
+    }
+
+    /// True if a URL uses the certificates for clients.
+    pub(crate) fn has_client_tls(&self) -> bool {
+        let flags = ["listen-client-urls", "listen-client-http-urls", "listen-metrics-urls"];
+        flags.into_iter().any(|flag| self.has_tls_url(flag))
+    }
+
     /// The value as parsed by `parse`; an error names the source of the value.
     pub(crate) fn read<T>(
         &self,
@@ -319,13 +354,16 @@ fn check_same(kind: Kind, standing: &Setting, found: &Setting) -> Result<(), Con
     if canonical(kind, &standing.value) == canonical(kind, &found.value) {
         return Ok(());
     }
-    let show = |setting: &Setting| format!("{}={}", setting.source, setting.value);
+    let is_secret = standing.source.to_ascii_lowercase().ends_with("token");
+    let show = |setting: &Setting| {
+        format!("{}={}", setting.source, if is_secret { REDACTED } else { &setting.value })
+    };
     Err(ConfigError::Conflict { first: show(standing), second: show(found) })
 }
 
 /// The canonical spelling of a value, so that `1` and `true` are equal. An invalid value is returned unchanged; it is
 /// refused later, with its source.
-fn canonical(kind: Kind, value: &str) -> String {
+pub(crate) fn canonical(kind: Kind, value: &str) -> String {
     let read = match kind {
         Kind::Text => None,
         Kind::Number => parse_number(value).ok().map(|number| number.to_string()),
@@ -344,7 +382,7 @@ pub(crate) fn join(urls: &[ServerUrl]) -> String {
 }
 
 /// The flag name that an environment variable stands for, if it is spelled like one.
-pub(crate) fn flag_of(variable: &str) -> Option<String> {
+fn flag_of(variable: &str) -> Option<String> {
     let (prefix, rest) = variable.split_once('_')?;
     let flag = rest.replace('_', "-").to_ascii_lowercase();
     let is_spelled_so = || variable_name(prefix, &flag) == variable;
@@ -361,6 +399,32 @@ fn variables_of(
         let value = environment.get(&variable).filter(|value| !value.is_empty())?;
         Some(Setting { value: value.clone(), source: variable, line: None })
     })
+}
+
+/// The variables with the prefix of a flag that set nothing, except those that others are known to set.
+pub(crate) fn unknown_variables(environment: &BTreeMap<String, String>) -> Vec<UnusedSetting> {
+    let unknown = environment.iter().filter_map(|(variable, value)| {
+        let (_, name) = variable.split_once('_').filter(|_| has_prefix(variable))?;
+        // Kubernetes sets `ETCD_TLS_SERVICE_HOST` and `ETCD_TLS_PORT` in every pod beside a service that is called `etcd-tls`.
+        let is_service_link =
+            name.split('_').any(|word| word == "PORT") || name.ends_with("SERVICE_HOST");
+        let is_known = sets_flag(variable)
+            || ROOT_PASSWORD_VARIABLES.contains(&variable.as_str())
+            || variable == BITNAMI_CLIENT_FLAGS;
+        (!is_known && !is_service_link).then(|| UnusedSetting {
+            name: variable.clone(),
+            source: variable.clone(),
+            flag: intended_flag(&[name.to_owned()]),
+            value: value.clone(),
+            cause: Cause::UnknownVariable,
+        })
+    });
+    unknown.collect()
+}
+
+/// True if a variable is that of a flag of kvorum or of some etcd.
+pub(crate) fn sets_flag(variable: &str) -> bool {
+    flag_of(variable).is_some_and(|flag| find(&flag).is_some() || find_unsupported(&flag).is_some())
 }
 
 fn unused_warning(variable: &str) -> Option<String> {

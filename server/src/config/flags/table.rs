@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::ignored::{self, Arity};
+use super::protection::{Protection, Scope, Stricter};
 
 /// The name of the flag that chooses the defaults for a kind of machine.
 pub(crate) const PROFILE: &str = "profile";
@@ -16,6 +17,8 @@ pub(crate) struct Flag {
     /// The default, as it would be written on the command line; shown by `--help`.
     pub default: &'static str,
     pub help: &'static str,
+    /// `None`: ignoring the flag leaves no data unprotected.
+    pub protection: Option<Protection>,
 }
 
 /// The type of a flag's value. Two values of one flag are equal if they parse to the same value.
@@ -61,7 +64,11 @@ impl Flag {
         default: &'static str,
         help: &'static str,
     ) -> Flag {
-        Flag { name, kind, group, default, help }
+        Flag { name, kind, group, default, help, protection: None }
+    }
+
+    const fn protects(self, stricter: Stricter, scope: Scope) -> Flag {
+        Flag { protection: Some(Protection { stricter, scope }), ..self }
     }
 }
 
@@ -70,6 +77,8 @@ use Group::{
     Other, Security, Unsafe, Watches,
 };
 use Kind::{Number, Size, Switch, Text, Time, TimeIn, Urls};
+use Scope::{Always, AnyTls, ClientTls, PeerTls, UncheckedPeers};
+use Stricter::{Higher, Https, Lower, Off, Set};
 
 const MILLISECONDS: Duration = Duration::from_millis(1);
 const SECONDS: Duration = Duration::from_secs(1);
@@ -95,10 +104,10 @@ pub(crate) static FLAGS: &[Flag] = &[
     Flag::new(Member, Switch, "import-etcd-data", "false", "Convert the data directory if it is that of an etcd, and keep the original in it as member.etcd; not in etcd."),
     Flag::new(Member, Switch, "allow-volatile-data", "false", "Accept a data directory that does not last, as on tmpfs or outside of a container's volumes; not in etcd."),
     Flag::new(Member, Text, "packaging", "", "Set by the container image ('image') and the Debian unit ('debian'), to find the data and the settings of the etcd that they replace; not in etcd."),
-    Flag::new(Member, Urls, "listen-client-urls", DEFAULT_CLIENT_URL, "URLs to listen on for client traffic."),
-    Flag::new(Member, Urls, "listen-client-http-urls", "", "URLs to listen on for HTTP alone; --listen-client-urls then serves gRPC alone."),
+    Flag::new(Member, Urls, "listen-client-urls", DEFAULT_CLIENT_URL, "URLs to listen on for client traffic.").protects(Https, Always),
+    Flag::new(Member, Urls, "listen-client-http-urls", "", "URLs to listen on for HTTP alone; --listen-client-urls then serves gRPC alone.").protects(Https, Always),
     Flag::new(Member, Switch, "enable-grpc-gateway", "true", "Serve etcd's API as JSON, below /v3/."),
-    Flag::new(Member, Urls, "listen-peer-urls", DEFAULT_PEER_URL, "URLs to listen on for peer traffic."),
+    Flag::new(Member, Urls, "listen-peer-urls", DEFAULT_PEER_URL, "URLs to listen on for peer traffic.").protects(Https, Always),
     Flag::new(Member, TimeIn(MILLISECONDS), "heartbeat-interval", "100", "Time in milliseconds between two heartbeats of the leader."),
     Flag::new(Member, TimeIn(MILLISECONDS), "election-timeout", "1000", "Time in milliseconds without a leader until an election starts; at least 5 heartbeats, at most 50000."),
     Flag::new(Member, Number, "snapshot-catchup-entries", "5000", "Number of log entries to keep for followers that fell behind."),
@@ -120,7 +129,7 @@ pub(crate) static FLAGS: &[Flag] = &[
     Flag::new(Clustering, Number, "experimental-max-learners", "1", "Name of --max-learners in etcd 3.5."),
     Flag::new(Clustering, Switch, "auto-promote", "false", "Promote learners to voters once they have caught up; not in etcd."),
     Flag::new(Clustering, Switch, "autopilot", "false", "Join, replace, promote and remove members automatically; not in etcd."),
-    Flag::new(Clustering, Text, "autopilot-secret-file", "", "File with a secret that all members share, as proof for joining without a peer certificate."),
+    Flag::new(Clustering, Text, "autopilot-secret-file", "", "File with a secret that all members share, as proof for joining without a peer certificate.").protects(Set, Always),
     Flag::new(Clustering, Number, "autopilot-voters", "", "Number of voters up to which learners are promoted; by default that of --initial-cluster."),
     Flag::new(Clustering, Number, "autopilot-min-voters", "3", "Number of voters that must remain when a dead one is removed without a spare."),
     Flag::new(Clustering, Time, "autopilot-remove-after", "10m", "Time after which a member that answers nobody is dead; raised to 5 election timeouts."),
@@ -165,7 +174,7 @@ pub(crate) static FLAGS: &[Flag] = &[
     Flag::new(Backups, Time, "backup-interval", "5s", "Time between two uploads of changes."),
     Flag::new(Backups, Time, "backup-retention", "24h", "Time of which every second can be restored."),
     Flag::new(Backups, TimeIn(DAYS), "backup-days", "7", "Number of days of which one state can be restored."),
-    Flag::new(Backups, Text, "backup-recipients", "", "Public keys of age, separated by commas, to which backups are encrypted."),
+    Flag::new(Backups, Text, "backup-recipients", "", "Public keys of age, separated by commas, to which backups are encrypted.").protects(Set, Scope::Backups),
     Flag::new(Backups, Switch, "backup-instance-credentials", "false", "Ask the cloud's metadata address for credentials if no variable has them."),
     Flag::new(Backups, Text, "restore-from", "", "Location, or absolute path of a backup file, from which --autopilot restores a cluster whose members are all empty."),
     Flag::new(Backups, Text, "restore-ignore", "", "Ids of clusters, separated by commas, that --restore-from does not consider, such as test copies."),
@@ -184,46 +193,46 @@ pub(crate) static FLAGS: &[Flag] = &[
     Flag::new(Memory, Number, "heap-arenas", "the allocator's", "Number of arenas that threads are spread over, from 1 to 1024; not in etcd."),
     Flag::new(Memory, Size, "heap-thread-cache-bytes", "32768", "Maximum size of an allocation that a thread caches when it is freed, from 0 to 32768; not in etcd."),
     Flag::new(Security, Text, "cors", "", "Servers, separated by commas, whose web pages may use the JSON gateway; *: all; empty: none but the member itself."),
-    Flag::new(Security, Text, "host-whitelist", "*", "Host names, separated by commas, that HTTP requests without TLS may be for; * or empty: all."),
-    Flag::new(Security, Text, "cert-file", "", "Certificate for clients that connect to https URLs, in PEM."),
-    Flag::new(Security, Text, "key-file", "", "Key of --cert-file."),
-    Flag::new(Security, Switch, "client-cert-auth", "false", "Require a certificate of every client; --trusted-ca-file requires it too."),
-    Flag::new(Security, Text, "client-cert-file", "", "Certificate to show to servers instead of --cert-file."),
-    Flag::new(Security, Text, "client-key-file", "", "Key of --client-cert-file."),
-    Flag::new(Security, Text, "client-crl-file", "", "List of revoked client certificates, in PEM or DER."),
-    Flag::new(Security, Text, "client-cert-allowed-hostname", "", "Host names, separated by commas, of which a client's certificate must have one."),
-    Flag::new(Security, Text, "client-cert-allowed-cn", "", "Common names, separated by commas, of which a client's certificate must have one. In etcd only a configuration file can set it."),
-    Flag::new(Security, Switch, "client-cert-uri-user", "false", "Take the user's name from the one URI of a client's certificate, such as a SPIFFE ID, and ignore the common name; not in etcd."),
-    Flag::new(Security, Text, "trusted-ca-file", "", "CAs that sign the certificates of clients."),
+    Flag::new(Security, Text, "host-whitelist", "*", "Host names, separated by commas, that HTTP requests without TLS may be for; * or empty: all.").protects(Set, Always),
+    Flag::new(Security, Text, "cert-file", "", "Certificate for clients that connect to https URLs, in PEM.").protects(Set, ClientTls),
+    Flag::new(Security, Text, "key-file", "", "Key of --cert-file.").protects(Set, ClientTls),
+    Flag::new(Security, Switch, "client-cert-auth", "false", "Require a certificate of every client, and take the user's name from it. Needs --trusted-ca-file and an https URL.").protects(Set, Always),
+    Flag::new(Security, Text, "client-cert-file", "", "Certificate to show to servers instead of --cert-file.").protects(Set, ClientTls),
+    Flag::new(Security, Text, "client-key-file", "", "Key of --client-cert-file.").protects(Set, ClientTls),
+    Flag::new(Security, Text, "client-crl-file", "", "List of revoked client certificates, in PEM or DER.").protects(Set, ClientTls),
+    Flag::new(Security, Text, "client-cert-allowed-hostname", "", "Host names, separated by commas, of which a client's certificate must have one.").protects(Set, Always),
+    Flag::new(Security, Text, "client-cert-allowed-cn", "", "Common names, separated by commas, of which a client's certificate must have one. In etcd only a configuration file can set it.").protects(Set, Always),
+    Flag::new(Security, Switch, "client-cert-uri-user", "false", "Take the user's name from the one URI of a client's certificate, such as a SPIFFE ID, and ignore the common name; not in etcd.").protects(Set, Always),
+    Flag::new(Security, Text, "trusted-ca-file", "", "CAs that sign the certificates of clients. On https URLs, every client then needs one.").protects(Set, ClientTls),
     Flag::new(Security, Switch, "auto-tls", "false", "Make a certificate for clients if there is no --cert-file."),
-    Flag::new(Security, Text, "peer-cert-file", "", "Certificate for other members, in PEM."),
-    Flag::new(Security, Text, "peer-key-file", "", "Key of --peer-cert-file."),
-    Flag::new(Security, Switch, "peer-client-cert-auth", "false", "Require a certificate of every peer that connects; --peer-trusted-ca-file requires it too."),
-    Flag::new(Security, Text, "peer-client-cert-file", "", "Certificate to connect to peers with instead of --peer-cert-file."),
-    Flag::new(Security, Text, "peer-client-key-file", "", "Key of --peer-client-cert-file."),
-    Flag::new(Security, Text, "peer-trusted-ca-file", "", "CAs that sign the certificates of members."),
-    Flag::new(Security, Text, "peer-cert-allowed-cn", "", "Common names, separated by commas, of which a member's certificate must have one."),
-    Flag::new(Security, Text, "peer-cert-allowed-hostname", "", "Host names, separated by commas, of which a member's certificate must have one."),
-    Flag::new(Security, Text, "peer-cert-allowed-uri", "", "Admit members by the one URI of their certificate instead of by address: URIs, or path prefixes that end in a slash, separated by commas; not in etcd."),
+    Flag::new(Security, Text, "peer-cert-file", "", "Certificate for other members, in PEM.").protects(Set, PeerTls),
+    Flag::new(Security, Text, "peer-key-file", "", "Key of --peer-cert-file.").protects(Set, PeerTls),
+    Flag::new(Security, Switch, "peer-client-cert-auth", "false", "Require a certificate of every peer that connects. Needs --peer-trusted-ca-file and an https URL.").protects(Set, UncheckedPeers),
+    Flag::new(Security, Text, "peer-client-cert-file", "", "Certificate to connect to peers with instead of --peer-cert-file.").protects(Set, PeerTls),
+    Flag::new(Security, Text, "peer-client-key-file", "", "Key of --peer-client-cert-file.").protects(Set, PeerTls),
+    Flag::new(Security, Text, "peer-trusted-ca-file", "", "CAs that sign the certificates of members. On https URLs, every peer then needs one.").protects(Set, PeerTls),
+    Flag::new(Security, Text, "peer-cert-allowed-cn", "", "Common names, separated by commas, of which a member's certificate must have one.").protects(Set, Always),
+    Flag::new(Security, Text, "peer-cert-allowed-hostname", "", "Host names, separated by commas, of which a member's certificate must have one.").protects(Set, Always),
+    Flag::new(Security, Text, "peer-cert-allowed-uri", "", "Admit members by the one URI of their certificate instead of by address: URIs, or path prefixes that end in a slash, separated by commas; not in etcd.").protects(Set, Always),
     Flag::new(Security, Switch, "peer-auto-tls", "false", "Make a certificate for peers if there is no --peer-cert-file. Peers do not check each other."),
-    Flag::new(Security, Switch, "peer-skip-client-san-verification", "false", "Accept peers whose certificate is for another address than the one they connect from."),
-    Flag::new(Security, Switch, "experimental-peer-skip-client-san-verification", "false", "Name of --peer-skip-client-san-verification in etcd 3.5."),
-    Flag::new(Security, Text, "peer-crl-file", "", "List of revoked certificates of members, in PEM or DER."),
+    Flag::new(Security, Switch, "peer-skip-client-san-verification", "false", "Accept peers whose certificate is for another address than the one they connect from.").protects(Off, PeerTls),
+    Flag::new(Security, Switch, "experimental-peer-skip-client-san-verification", "false", "Name of --peer-skip-client-san-verification in etcd 3.5.").protects(Off, PeerTls),
+    Flag::new(Security, Text, "peer-crl-file", "", "List of revoked certificates of members, in PEM or DER.").protects(Set, PeerTls),
     Flag::new(Security, Number, "self-signed-cert-validity", "1", "Validity in years of certificates made by --auto-tls and --peer-auto-tls."),
-    Flag::new(Security, Text, "auth-token", "simple", "Tokens of users: 'simple', or 'jwt' with options, as in jwt,sign-method=RS256,priv-key=FILE,pub-key=FILE,ttl=10m."),
-    Flag::new(Security, TimeIn(SECONDS), "auth-token-ttl", "300", "Time in seconds after which an unused simple token is invalid."),
-    Flag::new(Security, Text, "external-jwks-file", "", "Public keys of another issuer of JWTs, as a JSON web key set; read again every second; not in etcd."),
-    Flag::new(Security, Text, "external-jwt-issuer", "", "Value that the claim iss of such a JWT must have; not in etcd."),
-    Flag::new(Security, Text, "external-jwt-audience", "", "Value that the claim aud of such a JWT must contain; not in etcd."),
-    Flag::new(Security, Text, "external-jwt-claim", "sub", "Claim of such a JWT that names the user; not in etcd."),
-    Flag::new(Security, Text, "external-jwt-user-prefix", "", "Text before that claim's value in the user's name; must not be empty; not in etcd."),
-    Flag::new(Security, Number, "bcrypt-cost", "10", "Cost of hashing a password, from 4 to 31; each step doubles it."),
-    Flag::new(Security, Text, "root-password-file", "", "File with the password of the user root, who is added if missing. Keeps authentication on; not in etcd."),
-    Flag::new(Security, Number, "reset-root-password", "", "Give root the password in --root-password-file, if the auth revision is this number at the start; not in etcd."),
-    Flag::new(Security, Text, "cipher-suites", "", "Cipher suites of TLS 1.2, separated by commas, in the names of Go; empty: all that are safe."),
-    Flag::new(Security, Text, "tls-min-version", "TLS1.2", "Lowest version of TLS: TLS1.2 or TLS1.3."),
+    Flag::new(Security, Text, "auth-token", "simple", "Tokens of users: 'simple', or 'jwt' with options, as in jwt,sign-method=RS256,priv-key=FILE,pub-key=FILE,ttl=10m.").protects(Set, Always),
+    Flag::new(Security, TimeIn(SECONDS), "auth-token-ttl", "300", "Time in seconds after which an unused simple token is invalid.").protects(Lower, Always),
+    Flag::new(Security, Text, "external-jwks-file", "", "Public keys of another issuer of JWTs, as a JSON web key set; read again every second; not in etcd.").protects(Set, Always),
+    Flag::new(Security, Text, "external-jwt-issuer", "", "Value that the claim iss of such a JWT must have; not in etcd.").protects(Set, Always),
+    Flag::new(Security, Text, "external-jwt-audience", "", "Value that the claim aud of such a JWT must contain; not in etcd.").protects(Set, Always),
+    Flag::new(Security, Text, "external-jwt-claim", "sub", "Claim of such a JWT that names the user; not in etcd.").protects(Set, Always),
+    Flag::new(Security, Text, "external-jwt-user-prefix", "", "Text before that claim's value in the user's name; must not be empty; not in etcd.").protects(Set, Always),
+    Flag::new(Security, Number, "bcrypt-cost", "10", "Cost of hashing a password, from 4 to 31; each step doubles it.").protects(Higher, Always),
+    Flag::new(Security, Text, "root-password-file", "", "File with the password of the user root, who is added if missing. Keeps authentication on; not in etcd.").protects(Set, Always),
+    Flag::new(Security, Number, "reset-root-password", "", "Give root the password in --root-password-file, if the auth revision is this number at the start; not in etcd.").protects(Set, Always),
+    Flag::new(Security, Text, "cipher-suites", "", "Cipher suites of TLS 1.2, separated by commas, in the names of Go; empty: all that are safe.").protects(Set, AnyTls),
+    Flag::new(Security, Text, "tls-min-version", "TLS1.2", "Lowest version of TLS: TLS1.2 or TLS1.3.").protects(Higher, AnyTls),
     Flag::new(Security, Text, "tls-max-version", "", "Highest version of TLS: TLS1.2 or TLS1.3; empty: the highest."),
-    Flag::new(Monitoring, Urls, "listen-metrics-urls", "", "Additional URLs to serve /metrics and health on."),
+    Flag::new(Monitoring, Urls, "listen-metrics-urls", "", "Additional URLs to serve /metrics and health on.").protects(Https, Always),
     Flag::new(Monitoring, Text, "console", "off", "Serve a console for browsers below /console/: 'read', or 'write' to change keys there too (not in etcd)."),
     Flag::new(Monitoring, Switch, "enable-pprof", "false", "Serve profiles of the process on the client URLs, below /debug/pprof/."),
     Flag::new(Monitoring, Time, "warning-apply-duration", "100ms", "Log a warning about commands that take longer to apply, and about reads that take longer."),
@@ -247,12 +256,12 @@ pub(crate) static FLAGS: &[Flag] = &[
     Flag::new(Logging, Text, "log-output", "default", "Name of --log-outputs in etcd 3.4."),
     Flag::new(Logging, Switch, "enable-log-rotation", "false", "Begin a new log file when the old one is large enough. Needs a single file in --log-outputs."),
     Flag::new(Logging, Text, "log-rotation-config-json", "{}", "Rotation as JSON: maxsize in MB (100), maxage in days (0: no limit), maxbackups (0: no limit), localtime (false), compress (false)."),
-    Flag::new(Logging, Text, "audit-log", "", "Path of a file that gets a line for each request, with its user and keys; empty: none; not in etcd."),
-    Flag::new(Logging, Text, "audit-log-kinds", "", "Requests to log, separated by commas: read, write, watch, lease, keep-alive, lock, login, auth, admin; empty: all; not in etcd."),
-    Flag::new(Logging, Text, "audit-log-users", "", "Users whose requests to log, separated by commas; empty: all; not in etcd."),
-    Flag::new(Logging, Text, "audit-log-roles", "", "Roles whose users' requests to log, separated by commas; empty: all; not in etcd."),
-    Flag::new(Logging, Switch, "audit-log-hash-keys", "false", "Write SHA-256 hashes of keys into the audit log; not in etcd."),
-    Flag::new(Logging, Text, "audit-log-rotation-config-json", "{}", "Rotation of the audit log, as --log-rotation-config-json; without maxbackups 10 old files are kept; not in etcd."),
+    Flag::new(Logging, Text, "audit-log", "", "Path of a file that gets a line for each request, with its user and keys; empty: none; not in etcd.").protects(Set, Always),
+    Flag::new(Logging, Text, "audit-log-kinds", "", "Requests to log, separated by commas: read, write, watch, lease, keep-alive, lock, login, auth, admin; empty: all; not in etcd.").protects(Set, Always),
+    Flag::new(Logging, Text, "audit-log-users", "", "Users whose requests to log, separated by commas; empty: all; not in etcd.").protects(Set, Always),
+    Flag::new(Logging, Text, "audit-log-roles", "", "Roles whose users' requests to log, separated by commas; empty: all; not in etcd.").protects(Set, Always),
+    Flag::new(Logging, Switch, "audit-log-hash-keys", "false", "Write SHA-256 hashes of keys into the audit log; not in etcd.").protects(Set, Always),
+    Flag::new(Logging, Text, "audit-log-rotation-config-json", "{}", "Rotation of the audit log, as --log-rotation-config-json; without maxbackups 10 old files are kept; not in etcd.").protects(Set, Always),
     Flag::new(Logging, Switch, "debug", "false", "Name of --log-level=debug in etcd 3.4."),
     Flag::new(Unsafe, Switch, "force-new-cluster", "false", "Remove all other members and continue as a cluster of one: disaster recovery after quorum is lost for good."),
     Flag::new(Unsafe, Switch, "unsafe-no-fsync", "false", "Disable fsync: acknowledged writes may be lost."),

@@ -34,3 +34,8 @@ pub(crate) fn parse_time_in(unit: Duration, text: &str) -> Result<u64, BadValue>
         .filter(|_| time.as_nanos().is_multiple_of(unit.as_nanos()))
         .ok_or(BadValue::TimeStep(unit))
 }
+
+/// True if a value is empty or turns something off, in the spelling of a flag or of a configuration file.
+pub(crate) fn is_off(value: &str) -> bool {
+    matches!(&*value.to_ascii_lowercase(), "" | "0" | "f" | "false" | "n" | "no" | "off")
+}

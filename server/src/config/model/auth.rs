@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use kvorum_auth::Secret;
+use kvorum_client::secrets::REDACTED;
 use kvorum_types::parse_duration;
 
 use crate::config::error::ConfigError;
@@ -19,8 +20,8 @@ const BCRYPT_COST: u32 = 10;
 /// The life of a JWT without `ttl`.
 const JWT_TTL: Duration = Duration::from_secs(300);
 
-/// The options that may follow `jwt`.
-pub(crate) const JWT_OPTIONS: [&str; 4] = ["sign-method", "pub-key", "priv-key", "ttl"];
+/// Maximum length of an unknown kind of tokens that an error repeats.
+const KIND_BYTES_MAX: usize = 7;
 
 const JWT_METHODS: &str =
     "HS256, HS384, HS512, RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384, ES512 or EdDSA";
@@ -102,6 +103,11 @@ pub enum AuthOptionError {
     /// Neither `simple` nor `jwt`.
     #[error("--auth-token is 'simple' or 'jwt,sign-method=METHOD,priv-key=FILE', not {0:?}")]
     UnknownKind(String),
+    /// Options follow `simple`, which has none.
+    #[error(
+        "--auth-token simple takes no options: set the life of its tokens with --auth-token-ttl"
+    )]
+    OptionsOfSimple,
     /// An option that is no `name=value`, does not exist, or is given twice.
     #[error(
         "--auth-token has the option {0:?}: the options of jwt are sign-method, pub-key, priv-key and ttl, each once \
@@ -117,6 +123,14 @@ pub enum AuthOptionError {
     /// The life of a token is no duration above zero.
     #[error("--auth-token has ttl={0}: it must be a time above 0 such as 5m")]
     Ttl(String),
+    /// `--auth-token-ttl` asks for a shorter life than JWTs get.
+    #[error(
+        "--auth-token-ttl is only for simple tokens, and JWTs would live longer: write ttl={0}s in --auth-token instead"
+    )]
+    TtlOfSimpleTokens(u64),
+    /// A cost above the highest that bcrypt has.
+    #[error("--bcrypt-cost must be from 4 to 31, not {0}")]
+    BcryptCost(u64),
 }
 
 /// Reads the flags. Also returns warnings.
@@ -129,9 +143,18 @@ pub(crate) fn auth(settings: &Settings) -> Result<(AuthOptions, Vec<String>), Au
     let defaults = AuthOptions::default();
     let token_ttl = settings.number("auth-token-ttl")?.filter(|seconds| *seconds > 0);
     let token_ttl = token_ttl.map_or(defaults.token_ttl, Duration::from_secs);
+    if let TokenOptions::Jwt(jwt) = &tokens
+        && token_ttl != defaults.token_ttl
+        && token_ttl < jwt.ttl
+    {
+        return Err(AuthOptionError::TtlOfSimpleTokens(token_ttl.as_secs()));
+    }
     let mut warnings = Vec::new();
     let given = settings.number("bcrypt-cost")?;
-    // etcd starts with another cost too.
+    if let Some(cost) = given.filter(|cost| cost > BCRYPT_COSTS.end()) {
+        return Err(AuthOptionError::BcryptCost(cost));
+    }
+    // As in etcd, a cost that is too low gives the default, which protects more.
     let cost = given.filter(|cost| BCRYPT_COSTS.contains(cost));
     if let (Some(given), None) = (given, cost) {
         warnings
@@ -153,8 +176,13 @@ pub(crate) fn auth(settings: &Settings) -> Result<(AuthOptions, Vec<String>), Au
 fn tokens(text: &str) -> Result<TokenOptions, AuthOptionError> {
     let (kind, options) = text.split_once(',').unwrap_or((text, ""));
     match kind {
-        "simple" => Ok(TokenOptions::Simple),
+        "simple" if options.is_empty() => Ok(TokenOptions::Simple),
+        "simple" => Err(AuthOptionError::OptionsOfSimple),
         "jwt" => jwt(options).map(TokenOptions::Jwt),
+        // Anything longer than a mistyped kind may be a token itself.
+        other if other.len() > KIND_BYTES_MAX => {
+            Err(AuthOptionError::UnknownKind(REDACTED.to_owned()))
+        }
         other => Err(AuthOptionError::UnknownKind(other.to_owned())),
     }
 }
@@ -164,7 +192,7 @@ fn jwt(options: &str) -> Result<JwtOptions, AuthOptionError> {
     // Each option may be given once.
     let [mut sign_method, mut public_key, mut private_key, mut ttl] = [const { None }; 4];
     for option in options.split(',').filter(|option| !option.is_empty()) {
-        let bad = || AuthOptionError::BadOption(option.to_owned());
+        let bad = || AuthOptionError::BadOption(without_value(option).to_owned());
         let (name, value) = option.split_once('=').ok_or_else(bad)?;
         let slot = match name {
             "sign-method" => &mut sign_method,
@@ -208,6 +236,11 @@ fn jwt(options: &str) -> Result<JwtOptions, AuthOptionError> {
         },
     };
     Ok(JwtOptions { sign_method, public_key, private_key, ttl })
+}
+
+/// The name of an option. Its value may be a secret.
+fn without_value(option: &str) -> &str {
+    option.split_once('=').map_or(option, |(name, _)| name)
 }
 
 #[cfg(test)]

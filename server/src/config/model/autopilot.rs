@@ -170,6 +170,7 @@ impl MemberConfig {
         // With autopilot, members add themselves, so each must prove that it may: by a secret or by a certificate.
         let peers = self.security.peers.tls.as_ref();
         let has_certificates = peers.is_some_and(|tls| tls.requires_client_certificate())
+            && self.security.peers.has_certificate()
             && self.network.listen_peer_urls.iter().all(ServerUrl::is_tls);
         if autopilot.secret_file.is_none() && !has_certificates {
             return refuse(

@@ -92,7 +92,8 @@ pub(crate) fn read(settings: &Settings) -> Result<ExternalIdentities, ConfigErro
         user_prefix: text("external-jwt-user-prefix").to_owned(),
     };
     // One of the flags is enough, so that `check` names the missing ones.
-    let is_jwt_set = JWT_FLAGS.iter().any(|flag| settings.text(flag).is_some());
+    let is_jwt_set =
+        JWT_FLAGS.iter().any(|flag| settings.text(flag).is_some()) || jwt.claim != DEFAULT_CLAIM;
     Ok(ExternalIdentities {
         user_from_uri: settings.switch("client-cert-uri-user")?,
         peer_uris: list(settings, "peer-cert-allowed-uri"),
@@ -107,7 +108,6 @@ impl ExternalIdentities {
             jwt.check()?;
         }
         let clients = security.clients.tls.as_ref();
-        // Without a CA file the system's CAs are trusted, and none of them may certify a URI.
         if self.user_from_uri
             && !clients.is_some_and(|tls| tls.client_auth && tls.trusted_ca.is_some())
         {

@@ -3,6 +3,7 @@
 //! Each topic has one file with its types, its defaults, and a function `read` that takes it from the flags. A new setting
 //! is a field of its topic, a row in the table of flags, and a method of [`Builder`](crate::Builder).
 
+pub(super) mod admission;
 pub(super) mod audit;
 pub(super) mod auth;
 pub(super) mod autopilot;
@@ -22,6 +23,7 @@ mod paths;
 pub(super) mod profile;
 pub(super) mod raft;
 pub(super) mod resources;
+mod secret_files;
 pub(super) mod security;
 pub(super) mod storage;
 pub(super) mod telemetry;

@@ -1,5 +1,6 @@
 //! The paths in a member's settings.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use kvorum_peer::url::Address;
@@ -7,25 +8,47 @@ use kvorum_peer::url::Address;
 use super::MemberConfig;
 use super::auth::TokenOptions;
 use super::logs::LogOutput;
+use super::security::{CLIENT_FLAGS, PEER_FLAGS};
 
 impl MemberConfig {
     /// The files that the member only reads: certificates, keys and secrets.
     pub(crate) fn input_files(&self) -> Vec<PathBuf> {
+        let files = self.input_files_by_flag().into_iter().map(|(_, path)| path);
+        files.collect::<BTreeSet<_>>().into_iter().collect()
+    }
+
+    /// The [input files](MemberConfig::input_files), each with the flag that names it.
+    pub(super) fn input_files_by_flag(&self) -> Vec<(&'static str, PathBuf)> {
         let mut files = Vec::new();
-        for tls in [&self.security.clients.tls, &self.security.peers.tls].into_iter().flatten() {
-            for pair in tls.certificate.iter().chain(&tls.client_certificate) {
-                files.extend([pair.certificate.clone(), pair.key.clone()]);
+        let mut add =
+            |flag, path: Option<&PathBuf>| files.extend(path.map(|path| (flag, path.clone())));
+        for (port, flags) in
+            [(&self.security.clients, CLIENT_FLAGS), (&self.security.peers, PEER_FLAGS)]
+        {
+            let Some(tls) = &port.tls else { continue };
+            let pairs = [
+                (&tls.certificate, flags.certificate),
+                (&tls.client_certificate, flags.client_certificate),
+            ];
+            for (pair, [certificate_flag, key_flag]) in pairs {
+                add(certificate_flag, pair.as_ref().map(|pair| &pair.certificate));
+                add(key_flag, pair.as_ref().map(|pair| &pair.key));
             }
-            files.extend(tls.trusted_ca.iter().chain(&tls.revoked).cloned());
+            add(flags.trusted_ca, tls.trusted_ca.as_ref());
+            add(flags.revoked, tls.revoked.as_ref());
         }
         if let TokenOptions::Jwt(jwt) = &self.auth.tokens {
-            files.extend(jwt.public_key.iter().chain(&jwt.private_key).cloned());
+            add("auth-token", jwt.public_key.as_ref());
+            add("auth-token", jwt.private_key.as_ref());
         }
-        files.extend(self.auth.root_password_file.clone());
-        files.extend(self.backup.identity_file.clone());
-        files.extend(self.role.autopilot.as_ref().and_then(|it| it.secret_file.clone()));
-        files.sort();
-        files.dedup();
+        add("external-jwks-file", self.external.jwt.as_ref().map(|jwt| &jwt.jwks_file));
+        add("root-password-file", self.auth.root_password_file.as_ref());
+        add("backup-identity", self.backup.identity_file.as_ref());
+        let autopilot = self.role.autopilot.as_ref();
+        add(
+            "autopilot-secret-file",
+            autopilot.and_then(|autopilot| autopilot.secret_file.as_ref()),
+        );
         files
     }
 

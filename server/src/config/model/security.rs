@@ -6,13 +6,15 @@
 //! | an `https` URL without a certificate | refused, unless certificates are made automatically |
 //! | an `http` URL with a certificate | a warning: that URL is plain |
 //! | a file of trusted CAs | every client needs a certificate, whatever `--client-cert-auth` says |
-//! | `--client-cert-auth` without such a file | the CAs of the system are trusted |
+//!
+//! [`admission`](super::admission) refuses the settings that a port cannot enforce.
 
 use std::time::Duration;
 
 use kvorum_peer::url::ServerUrl;
 use kvorum_tls::{Allowed, KeyPair, Protocol, ProtocolError, Settings as TlsSettings, Version};
 
+use super::MemberConfig;
 use super::bootstrap::BootstrapConfig;
 use super::gateway::GatewayOptions;
 use super::network::NetworkConfig;
@@ -56,24 +58,24 @@ impl Default for Security {
 
 impl PortSecurity {
     /// True if the port can serve `https`.
-    fn has_certificate(&self) -> bool {
+    pub(super) fn has_certificate(&self) -> bool {
         self.auto || self.tls.as_ref().is_some_and(|tls| tls.certificate.is_some())
     }
 }
 
 /// The flags of one port that name files.
-struct PortFlags {
-    certificate: [&'static str; 2],
-    client_certificate: [&'static str; 2],
-    trusted_ca: &'static str,
-    revoked: &'static str,
-    client_auth: &'static str,
-    common_names: &'static str,
-    hostnames: &'static str,
+pub(super) struct PortFlags {
+    pub(super) certificate: [&'static str; 2],
+    pub(super) client_certificate: [&'static str; 2],
+    pub(super) trusted_ca: &'static str,
+    pub(super) revoked: &'static str,
+    pub(super) client_auth: &'static str,
+    pub(super) common_names: &'static str,
+    pub(super) hostnames: &'static str,
     auto: &'static str,
 }
 
-const CLIENT_FLAGS: PortFlags = PortFlags {
+pub(super) const CLIENT_FLAGS: PortFlags = PortFlags {
     certificate: ["cert-file", "key-file"],
     client_certificate: ["client-cert-file", "client-key-file"],
     trusted_ca: "trusted-ca-file",
@@ -84,7 +86,7 @@ const CLIENT_FLAGS: PortFlags = PortFlags {
     auto: "auto-tls",
 };
 
-const PEER_FLAGS: PortFlags = PortFlags {
+pub(super) const PEER_FLAGS: PortFlags = PortFlags {
     certificate: ["peer-cert-file", "peer-key-file"],
     client_certificate: ["peer-client-cert-file", "peer-client-key-file"],
     trusted_ca: "peer-trusted-ca-file",
@@ -208,23 +210,19 @@ impl Security {
         }
         Ok(())
     }
+}
 
-    /// Warnings about settings that have no effect, or less than one may think.
-    pub(crate) fn warnings(
-        &self,
-        network: &NetworkConfig,
-        bootstrap: &BootstrapConfig,
-    ) -> Vec<String> {
-        let ports = [
-            (&network.listen_client_urls, &self.clients, &CLIENT_FLAGS),
-            (&network.listen_peer_urls, &self.peers, &PEER_FLAGS),
-        ];
-        let of_ports =
-            ports.into_iter().flat_map(|(urls, port, flags)| port_warnings(urls, port, flags));
-        of_ports
-            .chain(unreachable_peer(bootstrap, &self.peers))
-            .chain(left_out_suites(self))
-            .collect()
+impl MemberConfig {
+    /// Warnings about settings of TLS that have no effect, or less than one may think.
+    pub(crate) fn security_warnings(&self) -> Vec<String> {
+        let Security { clients, peers, .. } = &self.security;
+        let client_urls =
+            [&*self.network.listen_client_urls, &*self.gateway.listen_http_urls].concat();
+        let mut warnings = port_warnings(&client_urls, clients, &CLIENT_FLAGS);
+        warnings.extend(port_warnings(&self.network.listen_peer_urls, peers, &PEER_FLAGS));
+        warnings.extend(unreachable_peer(&self.bootstrap, peers));
+        warnings.extend(left_out_suites(&self.security));
+        warnings
     }
 }
 
@@ -264,12 +262,6 @@ fn port_warnings(urls: &[ServerUrl], port: &PortSecurity, flags: &PortFlags) -> 
     }
     if port.auto && tls.certificate.is_some() {
         warnings.push(format!("--{} has no effect: --{} is set", flags.auto, flags.certificate[0]));
-    }
-    if tls.client_auth && tls.trusted_ca.is_none() {
-        warnings.push(format!(
-            "--{} without --{}: every certificate is accepted that a CA of the system has signed",
-            flags.client_auth, flags.trusted_ca
-        ));
     }
     warnings
 }

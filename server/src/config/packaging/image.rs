@@ -23,7 +23,7 @@ pub(super) fn prepare(
     environment: &mut BTreeMap<String, String>,
 ) -> Result<(), PackagingError> {
     variables::read_files(environment)?;
-    variables::refuse_unknown(environment)?;
+    variables::refuse_generated_config(environment)?;
     keep_old_paths(container, given, |flag| flag == "config-file");
     let mounted = container.root.join(BITNAMI_CONFIG);
     if mounted.exists() {

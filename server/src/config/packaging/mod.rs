@@ -10,7 +10,7 @@
 //! |---|---|
 //! | [`image`] | the order in which the image's defaults apply |
 //! | [`container`] | the paths where etcd's image, Bitnami's image and kvorum 0.4.0 keep data |
-//! | [`variables`] | the variables that Bitnami's scripts read, and those that kvorum must not ignore |
+//! | [`variables`] | the variables that Bitnami's scripts read |
 //! | [`kind`] | the signs of an etcd on a host |
 
 mod container;

@@ -97,13 +97,6 @@ pub enum PackagingError {
     /// A variable from which Bitnami's scripts write a configuration file.
     #[error("{0} is read only by Bitnami's scripts: leave out CFG_, or mount a configuration file")]
     GeneratedConfig(String),
-    /// Variables that seem to be about security, and set nothing.
-    #[error(
-        "kvorum does not implement {}, and ignoring a setting about security could leave the data unprotected. Remove it; \
-         ETCD_ROOT_PASSWORD enables authentication, and `kvorum --help` lists the settings for TLS",
-        .0.join(", ")
-    )]
-    UnknownSecurity(Vec<String>),
     /// A variable names a file with the value of another variable, and the file cannot be read.
     #[error("cannot read the file of {variable}: {reason}")]
     UnreadableFile {

@@ -39,7 +39,7 @@ fn flag_after(
 
 fn read(environment: &BTreeMap<String, String>, settings: &mut Settings) {
     settings.set_from_environment(environment, &mut Diagnostics::default()).unwrap();
-    settings.set_root_password(environment);
+    settings.set_root_password(environment).unwrap();
 }
 
 fn in_image(root: &TempDir, volumes: &str, variables: &str, flag: &str) -> String {
@@ -101,7 +101,7 @@ fn the_image_does_not_start_empty_beside_the_original_of_a_conversion() {
 }
 
 #[test]
-fn the_image_opens_its_port_only_for_bitnamis_variables_and_ignores_none_about_security() {
+fn the_image_opens_its_port_only_for_bitnamis_variables() {
     let root = root_with("");
     fs::write(root.path().join("name"), "a\r\n").unwrap();
     let patroni =
@@ -113,13 +113,10 @@ fn the_image_opens_its_port_only_for_bitnamis_variables_and_ignores_none_about_s
         ("ETCD_ROOT_PASSWORD=a ALLOW_NONE_AUTHENTICATION=no", "listen-client-urls", "http://0.0.0.0:2379"),
         ("ALLOW_NONE_AUTHENTICATION=no", "listen-client-urls", "refused: ALLOW_NONE_AUTHENTICATION"),
         ("ETCD_ROOT_PASSWORD=", "listen-client-urls", "refused: ALLOW_NONE_AUTHENTICATION"),
-        ("ETCD_ROOT_PWD=a ETCD_ROOTPASSWORD=a", "name", "refused: kvorum does not implement ETCD_ROOTPASSWORD, ETCD_ROOT_PWD,"),
         (patroni, "advertise-client-urls", "http://a:1"),
         ("ETCD_NAME_FILE=@/name", "data-dir", "/var/lib/etcd/a.etcd"),
         ("ETCD_CLIENT_CERT_AUTH_FILE=@/missing", "name", "refused: cannot read the file of ETCD_CLIENT_CERT_AUTH_FILE"),
         ("ETCD_CFG_CLIENT_CERT_AUTH=true", "name", "refused: ETCD_CFG_CLIENT_CERT_AUTH"),
-        ("ETCD_PASSWORD=a ETCD_CA_FILE=b", "name", "refused: kvorum does not implement ETCD_CA_FILE, ETCD_PASSWORD,"),
-        ("ETCD_ENABLE_AUTH=false ETCD_TLS_SERVICE_HOST=a ETCD_TLS_PORT_2379_TCP=b ETCD_UNSUPPORTED_ARCH=c", "name", "unset"),
         ("", "import-etcd-data", "true"),
         ("KVORUM_IMPORT_ETCD_DATA=false", "import-etcd-data", "false"),
         ("KVORUM_AUTOPILOT=true", "import-etcd-data", "unset"),

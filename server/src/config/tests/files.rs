@@ -16,7 +16,7 @@ wal-dir:
 snapshot-count: 10000
 heartbeat-interval: 200
 election-timeout: 2000
-listen-client-urls: http://127.0.0.1:2379
+listen-client-urls: https://127.0.0.1:2379
 advertise-client-urls: http://127.0.0.1:2379
 cors:
 discovery-fallback: 'proxy'
@@ -27,7 +27,7 @@ client-transport-security:
   cert-file: c.pem
   key-file: k.pem
   client-cert-auth: true
-  trusted-ca-file:
+  trusted-ca-file: ca.pem
   allowed-cn: [a, b]
 peer-transport-security:
   cert-file:
@@ -94,7 +94,7 @@ fn all_kinds_of_settings_are_read() {
     let clients = security.clients.tls.unwrap();
     assert_eq!(clients.certificate, Some(KeyPair::new("c.pem", "k.pem")));
     assert_eq!(clients.allowed, Allowed::CommonNames(vec!["a".to_owned(), "b".to_owned()]));
-    assert!(clients.client_auth && clients.trusted_ca.is_none() && security.peers.auto);
+    assert!(clients.client_auth && clients.trusted_ca.is_some() && security.peers.auto);
     assert!(process.logs_as_etcd);
     assert_eq!(process.log_outputs, [LogOutput::Stderr]);
 }
@@ -137,7 +137,7 @@ fn forms_that_tools_write_are_read() {
 
 #[test]
 fn keys_that_etcd_ignores_cause_warnings() {
-    let content = "enable-v2: true\nclient-cert-auth: true\nx: {y: {z: [[1]]}}\nmax-txn-ops: 0100\n\
+    let content = "enable-v2: true\nclient-cert-auth: false\nx: {y: {z: [[1]]}}\nmax-txn-ops: 0100\n\
                    \u{a0}name: b\ndiscovery: x\n";
     let file = File::new(content);
     let request = file.read("", &[]).unwrap();

@@ -54,8 +54,6 @@ fn invalid_values_that_nothing_reads_give_warnings() {
 
 #[test]
 fn unknown_options_within_a_flag_give_warnings() {
-    let jwt = "--auth-token jwt,sign-method=HS256,priv-key=k";
-    assert_ignored(&format!("{jwt},x=1"), &[], "the option \"x\" of --auth-token", jwt);
     let rotation =
         "--enable-log-rotation --log-outputs /a --log-rotation-config-json {\"MaxAge\":1";
     let source = "the option \"x\" of --log-rotation-config-json";

@@ -114,7 +114,9 @@ fn files_secure_the_ports() {
     let security = options(
         "--cert-file c --key-file k --trusted-ca-file ca --client-cert-allowed-hostname a,b \
          --peer-cert-file pc --peer-key-file pk --peer-client-cert-auth --peer-cert-allowed-cn m1,m2 \
-         --peer-crl-file crl --tls-min-version TLS1.3 --self-signed-cert-validity 2",
+         --peer-crl-file crl --tls-min-version TLS1.3 --self-signed-cert-validity 2 \
+         --listen-client-urls https://127.0.0.1:1 --advertise-client-urls https://127.0.0.1:1 \
+         --listen-peer-urls https://127.0.0.1:2",
         &[("ETCD_PEER_TRUSTED_CA_FILE", "pca")],
     )
     .security;
@@ -194,13 +196,14 @@ fn a_url_that_stays_open_is_a_warning() {
     let warnings = |line: &str| run(line, &[]).unwrap().warnings;
     assert_eq!(warnings("--auto-tls"), [""; 0]);
     assert_eq!(
-        warnings("--cert-file c --key-file k --client-cert-auth --auto-tls"),
+        warnings(
+            "--cert-file c --key-file k --client-cert-auth --trusted-ca-file ca --auto-tls \
+             --listen-client-urls http://localhost:2379,https://localhost:2379 --advertise-client-urls http://a:1"
+        ),
         [
             "http://localhost:2379 is served without TLS although --cert-file is set",
             "http://localhost:2379 is open to everybody although --client-cert-auth is set",
             "--auto-tls has no effect: --cert-file is set",
-            "--client-cert-auth without --trusted-ca-file: every certificate is accepted that a CA of the \
-             system has signed",
         ]
     );
 }

@@ -18,6 +18,7 @@ mod outages;
 mod privileges;
 mod quotas;
 mod reference;
+mod secrets;
 mod top;
 mod witness;
 

@@ -48,10 +48,12 @@ async fn peers_move_from_http_to_https_one_after_the_other() {
     let load = Load::start(connect);
     load.progress().await;
 
-    // First every member learns to speak TLS to the others, then their URLs change.
+    // First every member learns to speak TLS to the others, then their URLs change. Only an https URL can demand
+    // certificates.
+    let files_only = peer_flags(&files).replace("--peer-client-cert-auth", "");
     for (member, place) in members.iter_mut().zip(&places) {
         member.terminate();
-        *member = start(place, "http", &peer_flags(&files));
+        *member = start(place, "http", &files_only);
         load.progress().await;
     }
     for (member, place) in members.iter_mut().zip(&places) {

@@ -1,6 +1,7 @@
 //! TLS of clients and peers, with real processes and certificates made for each test.
 
 mod cluster;
+mod embedded;
 pub(crate) mod files;
 mod flags;
 mod handshakes;
