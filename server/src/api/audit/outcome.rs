@@ -38,7 +38,7 @@ impl Outcome {
             End::Answered => Outcome::Allowed,
             End::Error(error) if is_denial(error) => Outcome::Denied,
             End::Error(error) if !is_indefinite(error) => {
-                if progress.is_permitted {
+                if progress.is_permitted || is_from_barrier(error) {
                     Outcome::Failed
                 } else {
                     Outcome::Denied
@@ -92,6 +92,19 @@ fn is_denial(error: &CallError) -> bool {
                     | EtcdError::AuthOldRevision
                     | EtcdError::InvalidAuthToken
                     | EtcdError::UserEmpty
+            )
+    )
+}
+
+/// True for errors with which a member refuses to check a request at all. They say nothing about the client.
+fn is_from_barrier(error: &CallError) -> bool {
+    matches!(
+        error,
+        CallError::AuthStateUnconfirmed
+            | CallError::Etcd(
+                EtcdError::NotSupportedForLearner
+                    | EtcdError::NoLeader
+                    | EtcdError::RequestTooManyRequests
             )
     )
 }

@@ -37,7 +37,7 @@ export function logOut() {
  * @param {string} message
  */
 export function refusal(message) {
-  if (!/user name is empty|invalid auth token/.test(message)) return new Error(message);
+  if (!/user name is empty|invalid auth token|revision of auth store is old/.test(message)) return new Error(message);
   logOut();
   return new DOMException(message, "AbortError");
 }
