@@ -3,11 +3,12 @@
 use std::mem::discriminant;
 use std::sync::Arc;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD_NO_PAD;
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, HeaderName, HeaderValue};
-use kvorum_auth::{AuthState, Claim};
+use kvorum_auth::{AuthState, Claim, User};
 use kvorum_proto::errors::EtcdError;
 use kvorum_tls::{SubjectNames, UriError};
 
@@ -81,10 +82,10 @@ pub(crate) struct Identity {
 pub(super) enum Proof {
     /// A token for the user as it was added, or got its password, at this auth revision.
     Token { since: u64 },
-    /// A JWT made at this auth revision.
-    Jwt { revision: u64 },
+    /// A JWT made at this auth revision. Unless another program has signed it, it has the [`account_id`] of its user.
+    Jwt { revision: u64, account: Option<u32> },
     /// Such a JWT, for a call that it has been accepted for.
-    AdmittedJwt { revision: u64 },
+    AdmittedJwt { revision: u64, account: Option<u32> },
     /// The common name of a certificate. As in etcd, the user need not exist.
     Certificate,
     /// The URI of a certificate.
@@ -109,8 +110,13 @@ impl Identity {
             Proof::Token { since } if user().is_none_or(|user| user.since() != since) => {
                 Err(Refusal::OwnToken)
             }
-            Proof::Jwt { revision } if revision < auth_state.revision() => Err(Refusal::OldJwt),
-            Proof::AdmittedJwt { revision } => {
+            Proof::Jwt { revision, .. } if revision < auth_state.revision() => Err(Refusal::OldJwt),
+            Proof::Jwt { account: Some(id), .. } | Proof::AdmittedJwt { account: Some(id), .. }
+                if user().and_then(account_id) != Some(id) =>
+            {
+                Err(Refusal::OwnToken)
+            }
+            Proof::AdmittedJwt { revision, .. } => {
                 let claim = Claim { user: &self.name, revision };
                 auth_state.check_account(claim).map_err(|_| Refusal::OwnToken)
             }
@@ -131,7 +137,9 @@ impl Identity {
     /// although they end a JWT for new calls.
     pub(super) fn admitted(self) -> Identity {
         match self.proof {
-            Proof::Jwt { revision } => Identity { proof: Proof::AdmittedJwt { revision }, ..self },
+            Proof::Jwt { revision, account } => {
+                Identity { proof: Proof::AdmittedJwt { revision, account }, ..self }
+            }
             _ => self,
         }
     }
@@ -140,6 +148,14 @@ impl Identity {
     pub(crate) fn claim(&self, auth_state: &AuthState) -> Claim<'_> {
         Claim { user: &self.name, revision: auth_state.revision() }
     }
+}
+
+/// A number that changes with a user's password, and tells nothing about it. None for a user without a password.
+///
+/// A restore takes the auth revision back, so the revision alone would keep a JWT valid through a new password after a restore.
+pub(super) fn account_id(user: &User) -> Option<u32> {
+    let digest = digest(&SHA256, user.password()?.reveal());
+    digest.as_ref().first_chunk().map(|bytes| u32::from_le_bytes(*bytes))
 }
 
 /// The reason why a token or a certificate is refused. `Display` is for the log and the audit log. The client gets only
@@ -191,6 +207,8 @@ impl Refusal {
 
 #[cfg(test)]
 mod tests {
+    use kvorum_auth::{Change, Secret};
+
     use super::*;
 
     fn credentials_of(headers: &[(&'static str, &'static str)]) -> (Option<String>, Option<Name>) {
@@ -214,6 +232,22 @@ mod tests {
         assert_eq!(credentials_of(&[("authorization", "Bearer a.1")]).0, token("a.1"));
         assert_eq!(credentials_of(&[("authorization", "bearer a.1")]).0, token("a.1"));
         assert_eq!(credentials_of(&[("authorization", "b"), ("token", "a")]).0, token("a"));
+    }
+
+    /// The token is from the cluster before a restore, whose auth revision was higher.
+    #[test]
+    fn a_jwt_from_a_later_auth_revision_ends_with_its_password() {
+        let mut auth_state = AuthState::default();
+        let add = Change::AddUser { name: "ada".into(), password: Some(Secret::new("old hash")) };
+        auth_state.apply(add).unwrap();
+        let account = auth_state.user("ada").and_then(account_id);
+        let ada = Identity { name: "ada".into(), proof: Proof::Jwt { revision: 100, account } };
+        assert_eq!(ada.check(&auth_state), Ok(()));
+        let change =
+            Change::ChangePassword { name: "ada".into(), password: Secret::new("new hash") };
+        auth_state.apply(change).unwrap();
+        assert_eq!(ada.check(&auth_state), Err(Refusal::OwnToken));
+        assert_eq!(ada.admitted().check(&auth_state), Err(Refusal::OwnToken));
     }
 
     /// Regression test for CVE-2018-16886: a proxy's certificate gave its clients the rights of the proxy.

@@ -100,12 +100,13 @@ impl JwtTokens {
         &self,
         name: &str,
         revision: u64,
+        account: Option<u32>,
         now: Duration,
     ) -> Result<String, VerifyOnly> {
         let head = json!({ "alg": self.method, "typ": "JWT" }).to_string();
         let exp = now.saturating_add(self.ttl).as_secs();
-        let claims = json!({ "username": name, "revision": revision, "exp": exp }).to_string();
-        let text = format!("{}.{}", BASE64.encode(head), BASE64.encode(claims));
+        let claims = json!({ "username": name, "revision": revision, "exp": exp, "kvorum_account": account });
+        let text = format!("{}.{}", BASE64.encode(head), BASE64.encode(claims.to_string()));
         let signature = self.key.sign(text.as_bytes()).ok_or(VerifyOnly)?;
         Ok(format!("{text}.{}", BASE64.encode(signature)))
     }
@@ -155,7 +156,9 @@ impl JwtTokens {
             let number = revision.as_f64()?;
             Duration::try_from_secs_f64(number).ok().map(|whole| whole.as_secs())
         })?;
-        Some((Identity { name, proof: Proof::Jwt { revision } }, end))
+        let account =
+            claims.get("kvorum_account").and_then(Value::as_u64).and_then(|id| id.try_into().ok());
+        Some((Identity { name, proof: Proof::Jwt { revision, account } }, end))
     }
 }
 
@@ -351,9 +354,12 @@ mod tests {
             ("EdDSA", ed25519),
         ] {
             let tokens = tokens(method, &key);
-            let token = tokens.issue("ada", 7, NOW).unwrap();
+            let token = tokens.issue("ada", 7, Some(9), NOW).unwrap();
             let found = tokens.find(token.as_bytes(), NOW).unwrap();
-            assert_eq!((found.name.as_ref(), found.proof), ("ada", Proof::Jwt { revision: 7 }));
+            assert_eq!(
+                (found.name.as_ref(), found.proof),
+                ("ada", Proof::Jwt { revision: 7, account: Some(9) })
+            );
             assert!(tokens.find(token.as_bytes(), NOW + Duration::from_secs(300)).is_none());
         }
     }

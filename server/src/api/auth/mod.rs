@@ -32,7 +32,7 @@ use kvorum_consensus::{Clock, ClusterClock, RepeatLimit};
 use tracing::info;
 
 use self::external::{ExternalTokens, TokenFault};
-use self::identity::Proof;
+use self::identity::{Proof, account_id};
 use self::jwt::{JwtTokens, VerifyOnly};
 use self::simple::SimpleTokens;
 use crate::config::{MemberConfig, TokenOptions};
@@ -259,7 +259,12 @@ impl Authenticator {
                 Ok(tokens.issue(name, user.since(), key))
             }
             Tokens::Jwt(tokens) => tokens
-                .issue(name, auth_state.revision(), now())
+                .issue(
+                    name,
+                    auth_state.revision(),
+                    auth_state.user(name).and_then(account_id),
+                    now(),
+                )
                 .map_err(|VerifyOnly| NotIssued::VerifyOnly),
             Tokens::Off => Err(NotIssued::NoKey),
         }
