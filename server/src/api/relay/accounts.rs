@@ -31,7 +31,7 @@ pub(crate) struct Accounts {
 type Grant = (Bytes, Bytes, i32);
 
 impl AuthStatus {
-    pub(super) async fn read(client: &Client) -> Result<AuthStatus, Error> {
+    pub(crate) async fn read(client: &Client) -> Result<AuthStatus, Error> {
         match client.auth_status().await {
             Ok(status) => {
                 Ok(AuthStatus { is_enabled: status.enabled, revision: Some(status.auth_revision) })

@@ -8,7 +8,7 @@ mod requests;
 mod state;
 mod upstream;
 
-pub(crate) use accounts::Accounts;
+pub(crate) use accounts::{Accounts, AuthStatus};
 pub(crate) use kvorum_policy::migration::Phase;
 pub(crate) use requests::{API_VERSION, EVERY_KEY, revision_request};
 pub(crate) use state::{

@@ -12,7 +12,7 @@ use prost::Message;
 use tonic::{Code, Status};
 
 use super::error::{MigrateError, Result};
-use crate::api::relay::{API_VERSION, Accounts, EVERY_KEY, revision_request};
+use crate::api::relay::{API_VERSION, Accounts, AuthStatus, EVERY_KEY, revision_request};
 use crate::config::{SourceSettings, SourceUser};
 
 /// Time limit for a call that reads all data.
@@ -182,6 +182,10 @@ impl Remote {
             Err(Error::Etcd(EtcdError::Compacted)) => Ok(None),
             hashed => self.checked(hashed).map(Some),
         }
+    }
+
+    pub(super) async fn auth_status(&self) -> Result<AuthStatus> {
+        self.checked(AuthStatus::read(&self.client).await)
     }
 
     pub(super) async fn accounts(&self) -> Result<Accounts> {

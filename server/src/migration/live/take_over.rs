@@ -27,7 +27,14 @@ pub(super) async fn serve(
 ) -> Result<()> {
     let mut replay = Replay::new(leader.etcd, &leader.target, usize::MAX);
     loop {
-        let request = leader.replay_during(&mut replay, requests.next()).await?;
+        // A take-over copies the users itself, so they are followed only between attempts.
+        let next_request = async {
+            tokio::select! {
+                request = requests.next() => request,
+                never = users::follow(leader.etcd, &leader.target, data_dir) => match never {},
+            }
+        };
+        let request = leader.replay_during(&mut replay, next_request).await?;
         let mut policy = TakeOver::new(request.options);
         let mut steps = Steps::begin();
         let fence = fence_id(leader.target.cluster(), rand::random());
@@ -110,7 +117,8 @@ impl Attempt<'_> {
                 request.report(format!("both sides are equal, compared in {millis} ms"));
             }
             Step::CopyUsers => {
-                self.accounts = Some(users::copy(etcd, target, self.data_dir, request).await?)
+                let report = |step| request.report(step);
+                self.accounts = Some(users::copy(etcd, target, self.data_dir, report).await?);
             }
             _ => unreachable!("{step:?} is no preparation"),
         }

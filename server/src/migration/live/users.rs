@@ -1,9 +1,10 @@
 //! Makes the users and roles of this cluster those of the etcd. No watch shows them, and only a backup has the passwords.
 
 use std::collections::BTreeSet;
-use std::fs;
+use std::convert::Infallible;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use kvorum_auth::{AuthState, User};
 use kvorum_disk::RealDisk;
@@ -15,28 +16,78 @@ use kvorum_proto::entry::{
     RaiseLevel,
 };
 use prost::Message;
+use tempfile::TempPath;
 use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+use tracing::{debug, info};
 
 use super::commands::command;
-use super::control::Request;
 use super::error::{MigrateError, Result};
 use super::remote::Remote;
 use super::snapshot::{BACKUP, receive};
 use super::target::Target;
-use crate::api::relay::Accounts;
+use crate::api::relay::{Accounts, AuthStatus};
+
+/// The interval at which the etcd is asked whether its users have changed.
+const FOLLOW_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The pause after a copy, as a multiple of its duration. So the etcd sends backups for at most a tenth of the time.
+const PAUSE_FACTOR: u32 = 9;
+
+/// Keeps this cluster's users up to date during the replay.
+///
+/// A member checks clients against its own users when it cannot ask the etcd. With only those of the first backup, that member would
+/// miss an `auth enable`, and admit deleted users.
+pub(super) async fn follow(etcd: &Remote, target: &Target, data_dir: &Path) -> Infallible {
+    let mut copied = None;
+    loop {
+        sleep(FOLLOW_INTERVAL).await;
+        let begun = Instant::now();
+        match copy_if_changed(etcd, target, data_dir, copied).await {
+            Ok(status) => copied = Some(status),
+            Err(error) => debug!(%error, "cannot copy the users of the etcd, will retry"),
+        }
+        sleep(begun.elapsed() * PAUSE_FACTOR).await;
+    }
+}
+
+/// Copies the users unless this cluster has them. `copied` is the etcd's status at the last call, and the result its status now.
+async fn copy_if_changed(
+    etcd: &Remote,
+    target: &Target,
+    data_dir: &Path,
+    copied: Option<AuthStatus>,
+) -> Result<AuthStatus> {
+    let status = etcd.auth_status().await?;
+    let ours = target.reader().auth().state();
+    let is_open = !status.is_enabled && !ours.is_enabled();
+    if is_open || (copied == Some(status) && status.revision.is_some()) {
+        return Ok(status);
+    }
+    // Only the revision shows a new password. The first backup has brought the etcd's revision along.
+    let accounts = etcd.accounts().await?;
+    let is_first_backup = copied.is_none() && status.revision == Some(ours.revision());
+    let may_have_new_password = status.revision.is_some() && !is_first_backup;
+    if !may_have_new_password && accounts.has_same_content(&Accounts::of(&ours)) {
+        return Ok(status);
+    }
+    let accounts = copy(etcd, target, data_dir, |_| {}).await?;
+    info!(auth_enabled = accounts.state.is_enabled, "copied the users of the etcd");
+    Ok(accounts.state)
+}
 
 /// Copies users, passwords, roles, and whether authentication is enabled. Returns the state of the etcd that was copied.
 pub(super) async fn copy(
     etcd: &Remote,
     target: &Target,
     data_dir: &Path,
-    request: &Request,
+    report: impl Fn(&'static str),
 ) -> Result<Accounts> {
     let accounts = etcd.accounts().await?;
     let expected = if accounts.users.is_empty() {
         Arc::new(accounts.auth_state())
     } else {
-        request.report("reading the passwords from a backup of the etcd");
+        report("reading the passwords from a backup of the etcd");
         let auth_state = read_backup(etcd, &data_dir.join(BACKUP)).await?;
         let is_older =
             accounts.state.revision.is_some_and(|revision| auth_state.revision() < revision);
@@ -50,7 +101,7 @@ pub(super) async fn copy(
     if changes.is_empty() {
         return Ok(accounts);
     }
-    request.report("users or roles have changed since the first backup: copying them");
+    report("users or roles have changed: copying them");
     let cluster_version_min = cluster_version::of_command(CommandKind::Auth);
     if target.reader().cluster_version() < cluster_version_min {
         let raise = RaiseLevel { level: cluster_version_min, ..RaiseLevel::default() }
@@ -69,19 +120,14 @@ pub(super) async fn copy(
 }
 
 async fn read_backup(etcd: &Remote, path: &Path) -> Result<Arc<AuthState>> {
-    let reading = async {
-        receive(etcd, path).await?;
-        let path = path.to_owned();
-        let open = move || {
-            EtcdData::open(Arc::new(RealDisk::new()), &path, None).map(|it| it.auth().clone())
-        };
-        let opened = spawn_blocking(open).await.map_err(|_| MigrateError::Stopped)?;
-        opened.map_err(|error| MigrateError::UsersNotCopied(error.to_string()))
-    };
-    let auth_state = reading.await;
-    // The next start deletes a file that is left.
-    drop(fs::remove_file(path));
-    auth_state
+    // Deletes the file, also if a take-over cancels this call. After a crash, the next start does.
+    let _temporary = TempPath::try_from_path(path).map_err(MigrateError::of_file(path))?;
+    receive(etcd, path).await?;
+    let path = path.to_owned();
+    let open =
+        move || EtcdData::open(Arc::new(RealDisk::new()), &path, None).map(|it| it.auth().clone());
+    let opened = spawn_blocking(open).await.map_err(|_| MigrateError::Stopped)?;
+    opened.map_err(|error| MigrateError::UsersNotCopied(error.to_string()))
 }
 
 /// The changes that turn the auth state `ours` into `expected`. A user or role that differs is deleted and added again.

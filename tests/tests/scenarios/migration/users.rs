@@ -3,6 +3,7 @@
 use kvorum_client::{
     Access, Client, Config, Credentials, Error, EtcdError, Permission, WatchOptions,
 };
+use kvorum_proto::api::etcdserverpb::SnapshotRequest;
 use kvorum_testkit::{Cluster, eventually};
 use kvorum_tls::Purpose;
 
@@ -103,6 +104,26 @@ async fn the_users_of_the_source_count_and_are_copied_with_their_changes() {
     root.user_revoke_role("ada", "own").await.unwrap();
     root.put("news/2", "1").await.unwrap();
     assert_eq!(refusal(watch.next().await.unwrap()), Some(EtcdError::PermissionDenied));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_restarts_without_its_source_has_the_users_that_the_source_had_last() {
+    let mut cluster = Cluster::of(1).start().await;
+    let source = cluster.endpoint(0);
+    add_users(&cluster.client()).await;
+    let mut new = Follower::of(&source).run_with("--user root:old").await;
+    cluster.client().auth_enable().await.unwrap();
+    let process = new.process.as_ref().unwrap();
+    eventually("the copy", async || process.log().find("copied the users").ok_or("none")).await;
+    cluster.kill(0);
+    new.kill();
+    new.start();
+    let snapshot = async || new.endpoint.maintenance().snapshot(SnapshotRequest {}).await.map(drop);
+    let answer = eventually("an answer", async || match snapshot().await {
+        Err(status) if status.code() == tonic::Code::Unavailable => Err(status),
+        answer => Ok(answer),
+    });
+    assert_eq!(answer.await.unwrap_err().message(), "etcdserver: user name is empty");
 }
 
 #[tokio::test(flavor = "multi_thread")]
