@@ -251,7 +251,8 @@ fn migrate_command(config: &MemberConfig) -> String {
         command += &format!(" --initial-cluster {}", members_flag(members));
     }
     if config.bootstrap.initial_cluster_token != DEFAULT_TOKEN {
-        command += &format!(" --initial-cluster-token {}", config.bootstrap.initial_cluster_token);
+        // The command goes to the log, which must not have the token.
+        command += " --initial-cluster-token TOKEN";
     }
     command
 }
