@@ -165,4 +165,14 @@ mod tests {
         assert_eq!(Record::parse("etcd.service", &text.replace("Version=1", "Version=2")), None);
         assert_eq!(Record::parse("etcd.service", &text.replace("Stage=", "")), None);
     }
+
+    #[test]
+    fn the_record_of_version_0_5_0_is_read() {
+        let text = include_str!(
+            "../../../../tests/tests/scenarios/released/a8c712a/replaced-by-kvorum.conf"
+        );
+        let record = Record::parse("etcd.service", text).unwrap();
+        assert_eq!((record.stage, record.members.len()), (Stage::Converted, 1));
+        assert_eq!(record.text(), text);
+    }
 }
