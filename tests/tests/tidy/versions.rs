@@ -7,9 +7,9 @@ use crate::Finding;
 /// The version of all packages.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// A number this many minor versions ahead is taken for kvorum's. One further ahead is that of a library, unless it follows
-/// the name.
-const MINORS_AHEAD: u32 = 4;
+/// A number up to this minor version is taken for kvorum's. A higher one is that of a library, such as openraft, unless it
+/// follows the name.
+const MINOR_MAX: u32 = 9;
 
 /// The three numbers of a version below 1.
 fn parse(word: &str) -> Option<[u32; 3]> {
@@ -30,7 +30,7 @@ pub fn check(path: &str, content: &str) -> Vec<Finding> {
             line.split(|c: char| !c.is_ascii_alphanumeric() && c != '.').collect();
         for (place, word) in words.iter().enumerate() {
             let follows_name = words[..place].last() == Some(&"kvorum");
-            let is_ours = |named: &[u32; 3]| follows_name || named[1] <= newest[1] + MINORS_AHEAD;
+            let is_ours = |named: &[u32; 3]| follows_name || named[1] <= MINOR_MAX;
             if parse(word.trim_end_matches('.')).filter(is_ours).is_some_and(|named| named > newest)
             {
                 findings.push(Finding::new(
