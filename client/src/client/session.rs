@@ -218,7 +218,7 @@ impl Client {
 
     /// Returns a client that sends its password with each request instead of logging in, which needs a quorum.
     ///
-    /// kvorum takes that for the status, backups and the doctor's calls. The member checks the
+    /// kvorum takes that for the status and the doctor's calls. The member checks the
     /// password against its own state. For other calls, and at other servers, the client logs in after all.
     pub fn sending_password(&self) -> Client {
         let mut client = self.clone();
