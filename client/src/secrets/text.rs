@@ -48,10 +48,10 @@ pub(super) fn secrets_in(text: &str) -> Vec<Range<usize>> {
     let mut secrets = pem_keys(&lower);
     for prefix in KEY_PREFIXES {
         let is_encoded = |c: char| c.is_ascii_alphanumeric() || "+/=-".contains(c);
-        let starts = lower.match_indices(prefix).map(|(at, _)| at + prefix.len());
+        let starts = words_with(&lower, prefix).map(|at| at + prefix.len());
         secrets.extend(starts.map(|start| span(text, start, is_encoded)));
     }
-    for (start, _) in text.match_indices(JWT_PREFIX) {
+    for start in words_with(text, JWT_PREFIX) {
         let token = span(text, start, |c| c.is_ascii_alphanumeric() || "-_.".contains(c));
         if text[token.clone()].split('.').filter(|part| !part.is_empty()).count() >= 3 {
             secrets.push(token);
@@ -63,6 +63,12 @@ pub(super) fn secrets_in(text: &str) -> Vec<Range<usize>> {
     }
     secrets.retain(|secret| !secret.is_empty());
     secrets
+}
+
+/// The positions of the words that begin with `prefix`. Within a word it is chance, as in `privateKeyJwt.rsa.pem`.
+fn words_with<'a>(text: &'a str, prefix: &'a str) -> impl Iterator<Item = usize> + 'a {
+    let positions = text.match_indices(prefix).map(|(at, _)| at);
+    positions.filter(|at| !text[..*at].ends_with(|c: char| c.is_ascii_alphanumeric()))
 }
 
 /// The text between each two labels of a private key. A key that was cut off ends with the text.
@@ -132,6 +138,7 @@ mod tests {
         for text in [
             "line 2 is no AGE-SECRET-KEY-...",
             "/etc/kvorum/keyJar.pem holds no private key",
+            "privateKeyJwt.rsa.pem, /run/storage-secret-key-1",
             "m1=https://[::1]:2380,m2=unix://@name,file:///mnt/a:b@c",
             "http://127.0.0.1:2379/health?serializable=true by ada@example.org",
         ] {

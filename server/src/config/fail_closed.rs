@@ -10,9 +10,11 @@
 //! | is like no flag, and has a word of [`SECURITY_WORDS`] in its name | refused, unless it turns something off |
 //!
 //! Scripts and clients have `ETCD_*` variables too, such as `ETCD_USER` and `ETCD_SSL_DIR`. So outside the image, the last row holds for
-//! those only if they switch something on, or are about the user root.
+//! those only if they switch something on, are about the user root, or have one of [`SERVER_WORDS`].
 //!
 //! Settings that are applied, and still cannot protect, are refused in `model/admission.rs`.
+
+use std::fs::canonicalize;
 
 use kvorum_peer::url::ServerUrl;
 
@@ -24,16 +26,21 @@ use super::flags::table::Flag;
 use super::flags::units::is_off;
 use super::flags::unused::{Cause, UnusedSetting};
 
-/// An unknown name is about security if one of its words is among these, or has `PASSW` in it.
+/// An unknown name is about security if one of its words is among these, or has one of [`SECURITY_STEMS`] in it.
 #[rustfmt::skip]
-const SECURITY_WORDS: [&str; 27] = [
+const SECURITY_WORDS: [&str; 26] = [
     "AUDIT", "AUTH", "AUTHENTICATION", "CA", "CACERT", "CERT", "CERTIFICATE", "CERTS", "CIPHERS", "CN", "CRL",
-    "ENCRYPTION", "JWKS", "JWT", "KEY", "MTLS", "PASS", "PWD", "RBAC", "SECRET", "SECURE", "SECURITY", "SSL", "TLS",
+    "JWKS", "JWT", "KEY", "MTLS", "PASS", "PWD", "RBAC", "SECRET", "SECURE", "SECURITY", "SSL", "TLS",
     "TOKEN", "USER", "USERNAME",
 ];
 
+const SECURITY_STEMS: [&str; 4] = ["ANONYMOUS", "ENCRYPT", "PASSW", "RECIPIENT"];
+
+/// Words of a server's settings, which the variables of clients and scripts do not have.
+const SERVER_WORDS: [&str; 5] = ["ALLOWED", "AUDIT", "CRL", "MIN", "TRUSTED"];
+
 /// An unknown name with one of these words asks for less protection when it is set.
-const WAIVER_WORDS: [&str; 5] = ["DISABLE", "INSECURE", "NO", "NONE", "SKIP"];
+const WAIVER_WORDS: [&str; 6] = ["ANONYMOUS", "DISABLE", "INSECURE", "NO", "NONE", "SKIP"];
 
 /// Refuses all of `unused` that ask for protection, at once. `is_image` is true if the environment is the member's alone.
 pub(super) fn check(
@@ -57,9 +64,14 @@ pub(super) fn check(
 /// True if `value` would protect more than the value that the flag has in `settings`.
 fn is_stricter(flag: &Flag, value: &str, settings: &Settings) -> bool {
     let Some(Protection { stricter, scope }) = flag.protection else { return false };
-    let in_effect = canonical(flag.kind, settings.text(flag.name).unwrap_or(flag.default));
+    let in_effect = canonical(flag.kind, text_in_effect(flag, settings));
     let value = canonical(flag.kind, value);
-    if value.is_empty() || value == in_effect || !is_in_scope(scope, settings) {
+    let is_unset = value.is_empty() && stricter != Stricter::NoLogins;
+    if is_unset
+        || value == in_effect
+        || is_same_file(&value, &in_effect)
+        || !is_in_scope(scope, settings)
+    {
         return false;
     }
     // This orders whole numbers, and the versions of TLS.
@@ -73,7 +85,23 @@ fn is_stricter(flag: &Flag, value: &str, settings: &Settings) -> bool {
             (Some(requested), Some(in_effect)) => requested > in_effect,
             _ => false,
         },
+        Stricter::NoLogins => !allows_logins(&value) && allows_logins(&in_effect),
     }
+}
+
+fn text_in_effect<'a>(flag: &'a Flag, settings: &'a Settings) -> &'a str {
+    let is_turned_off = flag.name == "auth-token" && settings.is_set(flag.name);
+    settings.text(flag.name).unwrap_or(if is_turned_off { "" } else { flag.default })
+}
+
+/// True if a member with this `--auth-token` gives tokens for passwords.
+fn allows_logins(tokens: &str) -> bool {
+    let only_verifies = tokens.contains("pub-key=") && !tokens.contains("priv-key=");
+    !tokens.is_empty() && !only_verifies
+}
+
+fn is_same_file(one: &str, other: &str) -> bool {
+    matches!((canonicalize(one), canonicalize(other)), (Ok(one), Ok(other)) if one == other)
 }
 
 /// The share of a list of URLs that uses TLS.
@@ -111,14 +139,34 @@ fn is_in_scope(scope: Scope, settings: &Settings) -> bool {
 /// True if a setting that is like no flag seems to ask for protection.
 fn sounds_protective(setting: &UnusedSetting, is_image: bool) -> bool {
     let name = setting.name.to_ascii_uppercase();
-    let words = || name.split(|c: char| !c.is_ascii_alphanumeric());
-    let is_about_security =
-        words().any(|word| SECURITY_WORDS.contains(&word) || word.contains("PASSW"));
-    let is_waiver = is_off(&setting.value) || words().any(|word| WAIVER_WORDS.contains(&word));
+    let is_about_security = words(&name).any(|word| {
+        SECURITY_WORDS.contains(&word) || SECURITY_STEMS.iter().any(|stem| word.contains(stem))
+    });
     let may_be_foreign =
         setting.cause == Cause::UnknownVariable && name.starts_with("ETCD_") && !is_image;
     let is_on = matches!(&*setting.value.to_ascii_lowercase(), "1" | "on" | "true" | "yes");
-    is_about_security && !is_waiver && (!may_be_foreign || is_on || name.starts_with("ETCD_ROOT"))
+    let is_servers =
+        name.starts_with("ETCD_ROOT") || words(&name).any(|word| SERVER_WORDS.contains(&word));
+    is_about_security
+        && !is_waiver(&name, &setting.value)
+        && (!may_be_foreign || is_on || is_servers)
+}
+
+/// True if an unknown setting asks for less protection. `name` is in upper case.
+fn is_waiver(name: &str, value: &str) -> bool {
+    let has_any = |expected: &[&str]| words(name).any(|word| expected.contains(&word));
+    let denies_anonymous = has_any(&["ANONYMOUS"]) && has_any(&["DISABLE", "NO"]);
+    let waives_when_on = has_any(&WAIVER_WORDS) && !denies_anonymous;
+    if !is_off(value) {
+        return waives_when_on;
+    }
+    // `ALLOW_NO_AUTH=false` asks for authentication, which is off by default. `INSECURE_SKIP_VERIFY=false` asks for a default.
+    let demands_auth = waives_when_on && name.contains("AUTH") && !value.is_empty();
+    !demands_auth
+}
+
+fn words(name: &str) -> impl Iterator<Item = &str> {
+    name.split(|c: char| !c.is_ascii_alphanumeric())
 }
 
 fn reason(cause: Cause) -> &'static str {

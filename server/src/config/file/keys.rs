@@ -149,8 +149,9 @@ fn add(
     if matches!(entry.key.as_str(), CLIENT_SECTION | PEER_SECTION) && !is_off(&value) {
         return Err(Fault::NoSetting);
     }
-    // As in etcd, an empty value is the default.
-    if value.is_empty() || SECTIONS.contains(&name.as_str()) {
+    // As in etcd, an empty value is the default, except that `auth-token: ""` turns tokens off.
+    let is_default = value.is_empty() && (entry.is_null || name != "auth-token");
+    if is_default || SECTIONS.contains(&name.as_str()) {
         return Ok(None);
     }
     let Some(flag) = find(&name) else {
@@ -223,7 +224,8 @@ fn unused(path: &str, entry: &Entry, cause: Cause) -> UnusedSetting {
     let names = match entry.section.as_deref() {
         None => vec![key.clone()],
         Some(section) if section.contains("peer") => {
-            vec![format!("peer-{key}"), format!("peer-cert-{key}"), key.clone()]
+            let twin = key.replacen("client-", "peer-", 1);
+            vec![format!("peer-{key}"), format!("peer-cert-{key}"), twin, key.clone()]
         }
         Some(section) if section.contains("client") => {
             vec![key.clone(), format!("client-cert-{key}"), format!("client-{key}")]

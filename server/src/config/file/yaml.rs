@@ -39,6 +39,8 @@ pub(crate) struct Entry {
     pub(crate) key: String,
     /// The value; empty if there is none. A fault matters only if the key is that of a setting.
     pub(crate) value: Result<String, Fault>,
+    /// True if there is no value, as opposed to `""`.
+    pub(crate) is_null: bool,
     /// The line of the key, from 1.
     pub(crate) line: usize,
 }
@@ -195,7 +197,7 @@ fn syntax_fault(text: &str, error: &ScanError) -> (usize, Fault) {
 
 /// A value of the document. It refers to others by their index, so that an alias copies nothing.
 enum Node {
-    /// A text; empty for null.
+    Null,
     Scalar(String),
     List(Vec<usize>),
     Mapping(Vec<Pair>),
@@ -248,13 +250,14 @@ impl Document {
                 return self.add(node, anchor, line);
             }
             Event::Scalar(text, style, anchor, _) => {
-                let is_null = matches!(&*text, "~" | "null" | "Null" | "NULL");
-                let text = if style == ScalarStyle::Plain && is_null { "" } else { &*text };
+                let is_null = style == ScalarStyle::Plain
+                    && matches!(&*text, "" | "~" | "null" | "Null" | "NULL");
                 // An empty file has a single value, which is null.
-                if self.open.is_empty() && !text.is_empty() {
+                if self.open.is_empty() && !is_null && !text.is_empty() {
                     return Err(Fault::NoSetting);
                 }
-                return self.add(Node::Scalar(text.to_owned()), anchor, line);
+                let node = if is_null { Node::Null } else { Node::Scalar(text.into_owned()) };
+                return self.add(node, anchor, line);
             }
             Event::Alias(anchor) => {
                 let index = *self.anchors.get(&anchor).ok_or(Fault::Alias)?;
@@ -317,6 +320,7 @@ impl Document {
 
     fn scalar(&self, index: usize) -> Option<&str> {
         match self.nodes.get(index)? {
+            Node::Null => Some(""),
             Node::Scalar(text) => Some(text),
             _ => None,
         }
@@ -365,7 +369,14 @@ impl Document {
             }
             Some(texts) => Ok(texts.join(",")),
         };
-        Ok(Entry { section: section.cloned(), key: pair.key.clone(), value, line: pair.line })
+        let is_null = matches!(self.nodes.get(pair.value), Some(Node::Null));
+        Ok(Entry {
+            section: section.cloned(),
+            key: pair.key.clone(),
+            value,
+            is_null,
+            line: pair.line,
+        })
     }
 }
 

@@ -21,6 +21,8 @@ pub(crate) enum Stricter {
     Lower,
     /// URLs with TLS in place of those without.
     Https,
+    /// Tokens that no password gets: none at all, or JWTs that only others sign.
+    NoLogins,
 }
 
 /// The members on which a flag makes a difference.

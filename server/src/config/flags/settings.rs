@@ -354,7 +354,10 @@ fn check_same(kind: Kind, standing: &Setting, found: &Setting) -> Result<(), Con
     if canonical(kind, &standing.value) == canonical(kind, &found.value) {
         return Ok(());
     }
-    let is_secret = standing.source.to_ascii_lowercase().ends_with("token");
+    // A password may stand where the path of its file belongs.
+    let source = standing.source.to_ascii_lowercase();
+    let is_secret =
+        source.ends_with("token") || source.contains("password") || source.contains("secret");
     let show = |setting: &Setting| {
         format!("{}={}", setting.source, if is_secret { REDACTED } else { &setting.value })
     };

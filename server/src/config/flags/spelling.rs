@@ -5,9 +5,12 @@ use super::table::{FLAGS, Flag};
 /// A name counts as a mistyped flag if at most one of this many letters is wrong, missing or swapped.
 const LETTERS_PER_TYPO: usize = 6;
 
-/// The flags that etcd had before 3.4, with their successors.
-const FORMER_NAMES: [(&str, &str); 2] =
-    [("ca-file", "trusted-ca-file"), ("peer-ca-file", "peer-trusted-ca-file")];
+/// The flags that etcd had before 3.4, and the name that other servers have for one of them, with the present flags.
+const FORMER_NAMES: [(&str, &str); 3] = [
+    ("ca-file", "trusted-ca-file"),
+    ("client-ca-file", "trusted-ca-file"),
+    ("peer-ca-file", "peer-trusted-ca-file"),
+];
 
 /// The flag that is most like one of `names`, if any is close. Case and separators do not count. Of equally close ones, that of the
 /// first name wins.

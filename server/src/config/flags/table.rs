@@ -78,7 +78,7 @@ use Group::{
 };
 use Kind::{Number, Size, Switch, Text, Time, TimeIn, Urls};
 use Scope::{Always, AnyTls, ClientTls, PeerTls, UncheckedPeers};
-use Stricter::{Higher, Https, Lower, Off, Set};
+use Stricter::{Higher, Https, Lower, NoLogins, Off, Set};
 
 const MILLISECONDS: Duration = Duration::from_millis(1);
 const SECONDS: Duration = Duration::from_secs(1);
@@ -219,7 +219,7 @@ pub(crate) static FLAGS: &[Flag] = &[
     Flag::new(Security, Switch, "experimental-peer-skip-client-san-verification", "false", "Name of --peer-skip-client-san-verification in etcd 3.5.").protects(Off, PeerTls),
     Flag::new(Security, Text, "peer-crl-file", "", "List of revoked certificates of members, in PEM or DER.").protects(Set, PeerTls),
     Flag::new(Security, Number, "self-signed-cert-validity", "1", "Validity in years of certificates made by --auto-tls and --peer-auto-tls."),
-    Flag::new(Security, Text, "auth-token", "simple", "Tokens of users: 'simple', or 'jwt' with options, as in jwt,sign-method=RS256,priv-key=FILE,pub-key=FILE,ttl=10m.").protects(Set, Always),
+    Flag::new(Security, Text, "auth-token", "simple", "Tokens of users: 'simple', or 'jwt' with options, as in jwt,sign-method=RS256,priv-key=FILE,pub-key=FILE,ttl=10m.").protects(NoLogins, Always),
     Flag::new(Security, TimeIn(SECONDS), "auth-token-ttl", "300", "Time in seconds after which an unused simple token is invalid.").protects(Lower, Always),
     Flag::new(Security, Text, "external-jwks-file", "", "Public keys of another issuer of JWTs, as a JSON web key set; read again every second; not in etcd.").protects(Set, Always),
     Flag::new(Security, Text, "external-jwt-issuer", "", "Value that the claim iss of such a JWT must have; not in etcd.").protects(Set, Always),

@@ -238,9 +238,9 @@ fn jwt(options: &str) -> Result<JwtOptions, AuthOptionError> {
     Ok(JwtOptions { sign_method, public_key, private_key, ttl })
 }
 
-/// The name of an option. Its value may be a secret.
+/// The name of an option. Its value may be a secret, and so may a word without a name.
 fn without_value(option: &str) -> &str {
-    option.split_once('=').map_or(option, |(name, _)| name)
+    option.split_once('=').map_or(REDACTED, |(name, _)| name)
 }
 
 #[cfg(test)]

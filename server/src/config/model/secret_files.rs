@@ -9,10 +9,10 @@ use super::auth::TokenOptions;
 use crate::config::error::ProtectionError;
 
 impl MemberConfig {
-    /// Refuses a path that has the form of a key or a token.
+    /// Refuses a path that has the form of a key or a token, unless a file has that name.
     pub(crate) fn check_paths_for_keys(&self) -> Result<(), ProtectionError> {
         let mut files = self.input_files_by_flag().into_iter();
-        match files.find(|(_, path)| contains_secret(&path.to_string_lossy())) {
+        match files.find(|(_, path)| contains_secret(&path.to_string_lossy()) && !path.exists()) {
             Some((flag, _)) => Err(ProtectionError::SecretAsPath { flag }),
             None => Ok(()),
         }

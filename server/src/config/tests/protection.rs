@@ -68,6 +68,11 @@ fn a_key_that_asks_for_protection_and_does_not_count_is_refused() {
             "as `client-cert-auth` in the section `peer-",
         ),
         ("peer-transport-security:\n  client-cert-auth:true", "FILE:5: expected a setting"),
+        (
+            "peer-transport-security:\n  client-cert-allowed-cn: a",
+            "as `allowed-cn` in the section `peer-",
+        ),
+        ("backup-encrypted: true", "there is no such key"),
         ("audit:\n  log: a", "as `audit-log` at the top level"),
         ("root_password_file: p", "as `root-password-file` at the top level"),
         ("root-password: p", "--root-password-file enables authentication"),
@@ -95,6 +100,8 @@ fn a_flag_or_a_variable_that_asks_for_more_than_the_file_is_refused() {
         "--bcrypt-cost=12",
         "--auth-token-ttl=60",
         "--host-whitelist=a",
+        "--auth-token=",
+        "--auth-token=jwt,sign-method=RS256,pub-key=k",
         "ETCD_CLIENT_CERT_AUTH=true",
         "ETCD_TLS_MIN_VERSION=TLS1.3",
         "KVORUM_TRUSTED_CA_FILE=ca",
@@ -114,6 +121,12 @@ fn an_unknown_variable_that_asks_for_protection_is_refused() {
         ("ETCD_CFG_CLIENT_CERT_AUTH=true", "Write it as ETCD_CLIENT_CERT_AUTH"),
         ("ETCD_CA_FILE=ca", "Write it as ETCD_TRUSTED_CA_FILE"),
         ("KVORUM_AUDIT_LOG_FILE=a", "Write it as KVORUM_AUDIT_LOG"),
+        ("ETCD_CLIENT_CA_FILE=ca", "Write it as ETCD_TRUSTED_CA_FILE"),
+        ("ETCD_TRUSTED_CA=ca", "ETCD_TRUSTED_CA asks for protection"),
+        ("ETCD_PEER_ALLOWED_CN=a", "ETCD_PEER_ALLOWED_CN asks for protection"),
+        ("KVORUM_BACKUP_AGE_RECIPIENTS=age1x", "asks for protection"),
+        ("KVORUM_ALLOW_NO_AUTH=false", "Remove it"),
+        ("ETCD_DISABLE_ANONYMOUS_AUTH=true", "Remove it"),
         ("KVORUM_PASSWORD=a", "Remove it"),
         ("ETCD_ENABLE_AUTH=true", "Remove it"),
         ("ETCD_ROOT_PWD=a", "Remove it"),
@@ -145,6 +158,8 @@ fn an_ignored_setting_that_asks_for_no_more_than_is_in_effect_is_harmless() {
             TLS_FILE.to_owned(),
         ),
         ("--peer-skip-client-san-verification --initial-cluster-token=t", TLS_FILE.to_owned()),
+        ("ETCD_AUTH_TOKEN=jwt,priv-key=k,sign-method=RS256", TLS_FILE.to_owned()),
+        ("", format!("{TLS_FILE}  insecure-skip-tls-verify: false\n")),
         // No URL uses these files.
         (
             "--peer-cert-file=c --peer-trusted-ca-file=ca",
@@ -231,6 +246,15 @@ fn settings_of_users_that_would_not_take_effect_are_refused() {
     }
 }
 
+/// `--auth-token=` beside the file is harmless only if the file has turned tokens off too.
+#[test]
+fn only_an_empty_text_in_a_file_turns_tokens_off() {
+    assert_eq!(read("--auth-token=", "auth-token: \"\"\n"), Ok(()));
+    for null in ["auth-token:\n", "auth-token: ~\n"] {
+        assert_refused("--auth-token=", null, "--auth-token asks for protection");
+    }
+}
+
 #[test]
 fn no_refusal_repeats_a_secret() {
     for words in [
@@ -238,6 +262,8 @@ fn no_refusal_repeats_a_secret() {
         "--cert-file=c --key-file=LS0tLS1CRUdJTiSESAME",
         "--initial-cluster-token=SESAME ETCD_INITIAL_CLUSTER_TOKEN=other",
         "--auth-token=jwt,sign-method=HS256,secret=SESAME",
+        "--auth-token=jwt,sign-method=HS256,SESAME",
+        "--root-password-file=SESAME ETCD_ROOT_PASSWORD_FILE=other",
         "ETCD_AUTH_TOKEN=open-SESAME",
         "KVORUM_PASSWORD=SESAME",
     ] {
