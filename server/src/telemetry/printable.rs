@@ -11,6 +11,11 @@ pub(crate) fn cut(name: &str) -> &str {
     name.split_at(end).0
 }
 
+/// The name of a user who does not exist, without what follows a colon: the client may have sent `NAME:PASSWORD` as the name.
+pub(crate) fn unknown_user(name: &str) -> &str {
+    name.split_once(':').map_or(name, |(user, _)| user)
+}
+
 /// A name for the member's log: cut, and with `\u001b` and the like for characters that [`is_unsafe`] lists.
 pub(crate) fn name(name: &str) -> String {
     let mut printable = String::new();

@@ -89,7 +89,11 @@ impl AuditLog {
         };
 
         // A login is recorded under the user that it names, even if it fails.
-        let claimed = content.user.as_deref().filter(|_| kind == RequestKind::Login);
+        let named = content.user.as_deref().map(|name| {
+            let is_known = *outcome == Outcome::Allowed || auth_state.user(name).is_some();
+            if is_known { name } else { printable::unknown_user(name) }
+        });
+        let claimed = named.filter(|_| kind == RequestKind::Login);
         let user = claimed.or(user.as_deref());
         let roles = user.and_then(|user| auth_state.user(user)).map(|user| user.roles());
         let roles = roles.unwrap_or_default();
@@ -133,7 +137,7 @@ impl AuditLog {
             line.add("lease", lease.to_string());
         }
         if kind != RequestKind::Login {
-            line.add_text("of_user", content.user.as_deref());
+            line.add_text("of_user", named);
         }
         line.add_text("of_role", content.role.as_deref());
         line.add_text("target", content.target.as_deref());

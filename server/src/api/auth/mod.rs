@@ -229,6 +229,7 @@ impl Authenticator {
         let hash = user.and_then(|user| user.password()).map(|hash| hash.reveal().as_ref());
         if !self.passwords.verify(from, name, &password.secret, hash).await {
             let from = from.map_or("unix".to_owned(), |from| from.to_string());
+            let name = if user.is_some() { name } else { printable::unknown_user(name) };
             info!(user = printable::name(name), from, "wrong user name or password");
             return None;
         }

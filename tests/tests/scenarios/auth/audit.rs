@@ -130,6 +130,9 @@ async fn users_keys_and_denials_are_logged_and_values_are_not() {
     let expected = json!([{"action": "put", "key": "p"}, {"action": "compare", "key": "c"}]);
     assert_eq!((&txn["keys"], &txn["outcome"]), (&expected, &json!("denied")));
 
+    // A script has passed NAME:PASSWORD as the name.
+    assert!(root.sign_in_with("ada:WRONGPASSWORD", "").await.is_err());
+    root.change_password("ada:WRONGPASSWORD", "new").await.unwrap_err();
     root.revoke_role("ada", "app").await.unwrap();
     let change = json!({"user": "root", "method": "etcdserverpb.Auth/UserRevokeRole"});
     let change = line(&dir, change).await;
