@@ -419,7 +419,8 @@ async fn writes_that_a_live_migration_passes_on_have_their_revisions() {
     source.endpoint(0).put("ready", "").await.unwrap();
     let dir = tempfile::tempdir().unwrap();
     let ports = [Port::reserve(), Port::reserve()];
-    let (from, folder) = (&source.client_urls()[0], dir.path().display());
+    let from = &source.client_urls()[0];
+    let folder = dir.path().display();
     let [client, peer] = ports.each_ref().map(Port::url);
     let line = format!(
         "migrate --from {from} --name new --data-dir {folder}/data --audit-log {folder}/audit.log \

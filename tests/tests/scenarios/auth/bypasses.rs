@@ -150,7 +150,8 @@ async fn ask(cluster: &Cluster, transport: Transport, user: &User, request: &Req
     let is_watch = request.path == "watch";
     let is_complete =
         |text: &str| !text.is_empty() && (!is_watch || shows(text, OWN) || text.contains(DENIED));
-    let (path, body) = (format!("/v3/{}", request.path), request.json.to_string());
+    let path = format!("/v3/{}", request.path);
+    let body = request.json.to_string();
     let header = format!("authorization: {}\r\n", user.token.as_ref().unwrap());
     let mut text = String::new();
     match transport {

@@ -37,7 +37,8 @@ async fn a_demand_for_certificates_that_cannot_be_enforced_stops_the_start() {
 /// Regression: without further TLS settings, the `https` URL was served in the clear.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_automatic_certificate_alone_secures_an_https_url() {
-    let (files, port) = (Files::new(), Port::reserve());
+    let files = Files::new();
+    let port = Port::reserve();
     let url = ServerUrl::https("127.0.0.1", port.number());
     let mut security = Security::default();
     security.clients.auto = true;
