@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::ArgMatches;
-use kvorum_client::{Client, Credentials, Error};
+use kvorum_client::{Client, Credentials, Error, EtcdError};
 use tokio::time::{Instant, sleep};
 use tonic::Code;
 
@@ -44,7 +44,10 @@ impl Session {
         let session = Session::prepare(matches)?;
         let Err(error) = session.client.log_in().await else { return Ok(session) };
         let is_connected = session.client.unreachable_endpoints().len() < session.endpoints.len();
-        if !is_connected || !matches!(error.code(), Code::DeadlineExceeded | Code::Unavailable) {
+        let has_no_quorum = matches!(error.code(), Code::DeadlineExceeded | Code::Unavailable);
+        // The first login of a cluster writes the key of its tokens.
+        let has_no_space = error.etcd() == Some(EtcdError::NoSpace);
+        if !is_connected || !(has_no_quorum || has_no_space) {
             return Err(Failure::connection(error));
         }
         errln!(

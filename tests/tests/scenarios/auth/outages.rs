@@ -1,11 +1,14 @@
 //! A member without a quorum, whose users may be older than those of its cluster.
 
+use std::fs;
 use std::time::Duration;
 
 use kvorum_proto::api::etcdserverpb as pb;
 use kvorum_testkit::{Cluster, Endpoint, eventually};
 
 use super::client::{User, enable, members};
+use crate::cluster::autopilot::wait_for_page;
+use crate::operators::control;
 
 /// The error of a snapshot. None if the member sends one.
 async fn snapshot_error(endpoint: &Endpoint) -> Option<String> {
@@ -59,4 +62,32 @@ async fn a_change_of_users_that_is_only_in_the_log_closes_a_member_without_a_quo
         tokio::join!(nobody.endpoint.range(read), snapshot_error(&nobody.endpoint));
     assert!(read.is_err() && snapshot.is_some(), "{read:?} {snapshot:?}");
     enabling.abort();
+}
+
+/// Regression: the snapshot was refused, with the advice to stop the member, which would have lost the data.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_last_member_gives_its_data_to_root_alone_if_its_directory_is_deleted() {
+    for count in [1, 3] {
+        let mut cluster =
+            Cluster::of(count).as_processes().flags(["--bcrypt-cost=4"]).start().await;
+        // Nobody logs in, so the single member would have to write the key of tokens first.
+        for line in ["user add root:root", "user grant-role root root", "auth enable"] {
+            assert_eq!(control(&cluster, 0, line).0, 0, "{line}");
+        }
+        // A checkpoint may add a file meanwhile.
+        eventually("the deletion", async || fs::remove_dir_all(cluster.data_dir(0))).await;
+        wait_for_page(&cluster, 0, "/readyz", "was deleted or moved").await;
+        (1..count).for_each(|member| cluster.kill(member));
+
+        let saved = tempfile::tempdir().unwrap();
+        let file = saved.path().join("rescued.db");
+        let save =
+            |user: &str| control(&cluster, 0, &format!("snapshot save {}{user}", file.display()));
+        for stranger in ["", " --user root:wrong"] {
+            assert_ne!(save(stranger).0, 0, "{stranger}");
+        }
+        assert!(!file.exists());
+        let saved = save(" --user root:root");
+        assert!(saved.0 == 0 && file.exists(), "{saved:?}");
+    }
 }

@@ -8,11 +8,14 @@
 //! |---|---|---|
 //! | `Required` | as long as a read | fails |
 //! | `UnlessOpen` | as long as a read, and not at all if the member is open | fails |
-//! | `Recovery` | 2.5 s for a quorum, and then as long as the member catches up | is served if the member is open |
+//! | `Recovery` | 2.5 s for a quorum, and then as long as the member catches up | is served if the member is open, or its directory is gone |
 //! | `Maintenance` | as long as a read, and 2.5 s if the member is open | is served if the member is open |
 //! | `Diagnosis` | 0.5 s | is checked against the member's own state |
 //!
 //! A member is **open** if authentication is off, and its log has no change of users that is not applied.
+//!
+//! A member whose **directory is gone** cannot be salvaged, and its open files may be the last copy of the data. So it checks
+//! snapshots and hashes against its own auth state, also with a password.
 //!
 //! A snapshot or a hash that is made without a quorum may lack acknowledged writes. So its response has the header
 //! `kvorum-may-be-stale`, and the log gets a warning. During a live migration the etcd acknowledges the writes, so snapshots and hashes
@@ -92,6 +95,17 @@ impl Context {
             && !self.is_unlisted()
     }
 
+    /// True if this member's data exists only in its open files, so that stopping it for a salvage would lose the data.
+    pub(crate) fn has_lost_directory(&self) -> bool {
+        self.resources.storage.as_ref().is_some_and(|storage| storage.gone_dir().is_some())
+    }
+
+    /// True if a snapshot or a hash may be made without a quorum.
+    fn may_recover_alone(&self) -> bool {
+        let has_current_users = !self.member.0.has_unapplied_auth_change() && !self.is_unlisted();
+        self.is_open() || (self.has_lost_directory() && has_current_users)
+    }
+
     /// Takes a read barrier. False if it fails, or takes longer than `wait_max`.
     async fn try_barrier(&self, wait_max: Duration) -> bool {
         !self.is_without_leader()
@@ -101,7 +115,9 @@ impl Context {
     /// Takes a read barrier if a quorum answers. A member that has a quorum but cannot apply its writes in time returns an error.
     async fn recovery_barrier(&self) -> Result<Freshness, CallError> {
         match self.barrier_after_catch_up().await? {
-            Freshness::MayBeStale if !self.is_open() => Err(CallError::AuthStateUnconfirmed),
+            Freshness::MayBeStale if !self.may_recover_alone() => {
+                Err(CallError::AuthStateUnconfirmed)
+            }
             Freshness::MayBeStale => {
                 self.warn_without_quorum();
                 Ok(Freshness::MayBeStale)
@@ -137,8 +153,8 @@ impl Context {
 
     /// Waits for the writes that this cluster has acknowledged.
     async fn own_recovery_barrier(&self) -> Result<Freshness, CallError> {
-        // A member that is not open has no fallback, so it waits for the end of an election.
-        if self.is_without_leader() && self.is_open() {
+        // A member without the fallback waits for the end of an election.
+        if self.is_without_leader() && self.may_recover_alone() {
             let fallback = self.member.0.recovery_barrier(Duration::ZERO).await;
             return fallback.map_err(|_| EtcdError::NoLeader.into());
         }

@@ -37,8 +37,10 @@ pub(super) async fn admit(
     encoded: &Bytes,
 ) -> Result<Permit, CallError> {
     let requester = Requester::new(method.path, method.access, headers, caller);
+    // A member that can write nothing cannot log anybody in, and its data has to be saved.
+    let is_rescue = || method.barrier == Some(Barrier::Recovery) && context.has_lost_directory();
     // During a live migration the etcd's users apply, so no password is checked here.
-    if method.takes_password
+    if (method.takes_password || is_rescue())
         && !context.phase().is_replaying
         && let Some(password) = Password::of(headers)
     {
