@@ -1,5 +1,5 @@
 //! Entry point of the executable `kvorum`: `kvorum [flags]`, `kvorum dev`, `kvorum wal`, `kvorum snapshot`,
-//! `kvorum inspect`, `kvorum forget`, `kvorum witness`, `kvorum location`, `kvorum migrate`, `kvorum replace-etcd`, `kvorum downgrade-layout`.
+//! `kvorum inspect`, `kvorum forget`, `kvorum witness`, `kvorum location`, `kvorum migrate`, `kvorum replace-etcd`.
 //!
 //! | exit code | after |
 //! |---|---|
@@ -26,7 +26,7 @@ use super::process::{
     Failure, Signals, catch_if_init, exit, exit_code, failed, raise_descriptor_limit, removed,
 };
 use super::snapshot::{dump, location, restore, salvage, status};
-use super::{dev, downgrade_layout, drill, inspect, replace_etcd, systemd, wal};
+use super::{dev, drill, inspect, replace_etcd, systemd, wal};
 use crate::api::relay::Relay;
 use crate::config::{
     Action, Diagnostics, FollowArguments, LocationAction, LogConfig, LogFormat, MemberConfig,
@@ -84,9 +84,6 @@ fn run_collected(arguments: Vec<OsString>, environment: Vec<(OsString, OsString)
         }
         Action::Wal(command) => wal::run(&command),
         Action::Snapshot(action) => run_snapshot(action),
-        Action::DowngradeLayout(settings) => {
-            on_runtime(async { Ok(exit_code(downgrade_layout::run(&settings).await)) })
-        }
         Action::Convert(arguments) => exit_code(crate::migration::offline::run(&arguments)),
         Action::Follower(request) => live::ask(&request),
         Action::MigrateBack(settings) => on_runtime(live::migrate_back(&settings).map(Ok)),

@@ -4,7 +4,6 @@
 
 pub mod command;
 mod dev;
-mod downgrade_layout;
 mod drill;
 pub mod etcdutl;
 mod inspect;

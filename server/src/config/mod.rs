@@ -46,7 +46,6 @@ pub mod version;
 
 pub use commands::dev::DevControl;
 pub(crate) use commands::dev::{DevAction, DevArguments};
-pub use commands::downgrade_layout::DowngradeLayoutSettings;
 pub(crate) use commands::follow::FollowArguments;
 pub use commands::follow::{
     BackSettings, BackTarget, FollowAction, FollowRequest, SourceSettings, SourceUser,

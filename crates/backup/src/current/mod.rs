@@ -13,7 +13,7 @@
 //!  d4                  +--------->             missing from the record: the location is ambiguous
 //! ```
 //!
-//! The first timeline is current. Three events change the record: an automatic restore, a restore with `--as-heir`, and
+//! The first timeline is current. Three events change the record: an automatic restore, a restore with `--as-successor`, and
 //! `kvorum snapshot set-current`. The location is **ambiguous** if another timeline is missing from the record, or has grown
 //! since. That needs no clock. A restore takes the current timeline unless the location is ambiguous.
 //!

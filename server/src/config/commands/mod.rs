@@ -1,7 +1,6 @@
 //! The command line of `kvorum`: its subcommands, and the arguments of each.
 
 pub(super) mod dev;
-pub(super) mod downgrade_layout;
 pub(super) mod follow;
 pub(super) mod inspect;
 pub(super) mod migrate;

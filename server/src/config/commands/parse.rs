@@ -3,7 +3,6 @@
 use std::ffi::OsString;
 
 use super::dev::{self, DevAction, DevArguments, DevControl};
-use super::downgrade_layout::{self, DowngradeLayoutSettings};
 use super::follow::{self, BackSettings, FollowArguments, FollowRequest, Migration};
 use super::inspect::{self, ForgetSettings, InspectSettings};
 use super::migrate::{self, ConvertArguments};
@@ -21,11 +20,10 @@ use crate::config::program::Program;
 use crate::config::request_error::RequestError;
 
 /// The subcommands that have a usage of their own.
-const USAGES: [(&str, &str); 10] = [
+const USAGES: [(&str, &str); 9] = [
     ("dev", dev::USAGE),
     ("snapshot", snapshot::USAGE),
     ("migrate", migrate::USAGE),
-    ("downgrade-layout", downgrade_layout::USAGE),
     ("replace-etcd", replace_etcd::USAGE),
     ("inspect", inspect::INSPECT_USAGE),
     ("forget", inspect::FORGET_USAGE),
@@ -60,8 +58,6 @@ pub(crate) enum Action {
     Forget(ForgetSettings),
     /// Test a location, or show or retire its witnesses.
     Witness(WitnessCommand),
-    /// Rewrite a data directory for older versions.
-    DowngradeLayout(DowngradeLayoutSettings),
     /// Convert the data of an etcd.
     Convert(ConvertArguments),
     /// Start a member that follows a running etcd, and takes over from it.
@@ -116,7 +112,6 @@ pub(crate) fn parse_action(
                 Serve::Print(text) => Action::Print(text),
             },
         },
-        Some("downgrade-layout") => Action::DowngradeLayout(downgrade_layout::parse(&arguments)?),
         Some("inspect") => Action::Inspect(inspect::parse_inspect(&arguments)?),
         Some("forget") => Action::Forget(inspect::parse_forget(&arguments)?),
         Some("witness" | "location") => Action::Witness(witness::parse(&arguments)?),

@@ -303,8 +303,7 @@ impl Arguments {
                 "backup-instance-credentials" => {
                     taken.state.uses_instance_credentials = is_on(value)?
                 }
-                // Version 0.4.0 has released the flag as `--as-heir`.
-                "as-successor" | "as-heir" => taken.state.is_successor = is_on(value)?,
+                "as-successor" => taken.state.is_successor = is_on(value)?,
                 "yes" => taken.is_confirmed = is_on(value)?,
                 "wjson" | "wtable" | "wfields" | "wsimple" => {
                     taken.take("w", name[1..].to_owned())?
@@ -460,23 +459,6 @@ mod tests {
     }
 
     #[test]
-    fn as_heir_is_another_name_for_as_successor() {
-        for (flag, expected) in [
-            ("", false),
-            ("--as-successor", true),
-            ("--as-heir", true),
-            ("--as-successor=false", false),
-            ("--as-heir=false", false),
-        ] {
-            let line = format!("restore s3://b {flag}");
-            let Ok(SnapshotAction::Location(command)) = parsed(line.trim_end()) else {
-                panic!("{line}")
-            };
-            assert_eq!(command.state.is_successor, expected, "{line}");
-        }
-    }
-
-    #[test]
     fn a_drill_takes_a_file_and_nothing_that_changes_what_it_proves() {
         let drill = |line: &str| parse(line.split(' ').map(str::to_owned).collect());
         let Ok(SnapshotAction::Drill(settings)) = drill("snapshot drill b.db --skip-hash-check")
@@ -527,7 +509,6 @@ mod tests {
             "list s3://b --to-revision 1",
             "prune s3://b --to-revision 1",
             "drill s3://b --as-successor",
-            "drill s3://b --as-heir",
             "restore s3://b --yes",
         ] {
             assert_eq!(parsed(line).err(), Some(ConfigError::Usage(USAGE)), "{line}");

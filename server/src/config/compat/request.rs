@@ -6,7 +6,6 @@ use std::path::PathBuf;
 
 use super::config::{Config, MemberOptions};
 use crate::config::commands::dev::{DevArguments, DevControl};
-use crate::config::commands::downgrade_layout::DowngradeLayoutSettings;
 use crate::config::commands::follow::{
     BackSettings, FollowArguments, FollowRequest, SourceSettings,
 };
@@ -65,8 +64,6 @@ pub enum Command {
     Print(String),
     /// Write a backup of what is left in a data directory.
     Salvage(SalvageSettings),
-    /// Rewrite a data directory in the layout of versions 0.1.0 and 0.2.0.
-    DowngradeLayout(DowngradeLayoutSettings),
     /// List, restore, prove or print the backups in a location; or restore some prefixes of a file.
     Location(Box<LocationCommand>),
     /// Replace the etcd service of this host, or go back to it.
@@ -203,7 +200,6 @@ pub fn read(
         Action::DevControl(command) => plain(Command::DevControl(command)),
         Action::Wal(command) => plain(Command::Wal(command)),
         Action::Snapshot(action) => plain(snapshot(action)),
-        Action::DowngradeLayout(settings) => plain(Command::DowngradeLayout(settings)),
         Action::Convert(arguments) => plain(migrate(arguments)),
         Action::Follower(request) => plain(Command::Follower(request)),
         Action::MigrateBack(settings) => plain(Command::MigrateBack(settings)),

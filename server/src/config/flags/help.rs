@@ -43,9 +43,6 @@ Usage:
   kvorum witness show|retire URL
     Print the witnesses in a location, or retire one before a cluster is forced or restored.
 
-  kvorum downgrade-layout DATA_DIR [--wal-dir DIR]
-    Rewrite the data directory of a stopped member, so that kvorum 0.1.0 and 0.2.0 start on it.
-
   kvorum migrate --from DIR|FILE|URL --data-dir NEW
     Convert the data of an etcd: a data directory, or a backup. Or migrate a running etcd live, and take over from it:
     see kvorum migrate --help.

@@ -1,9 +1,7 @@
-//! A conversion, and the way back, on a disk that is too full for them.
+//! A conversion on a disk that is too full for it.
 
 use std::path::Path;
-use std::sync::Arc;
 
-use kvorum_consensus::write_old_layout;
 use kvorum_disk::{Disk, FaultyDisk, OpenMode};
 use kvorum_testkit::Cluster;
 
@@ -37,21 +35,4 @@ async fn too_little_space_for_a_conversion_is_said_before_anything_changes() {
         cluster.restart(0).await;
         assert_has_data(release, &cluster).await;
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn too_little_space_for_the_way_back_is_said_before_anything_is_written() {
-    let mut cluster = Cluster::of(1).on_faulty_disks().start().await;
-    cluster.endpoint(0).put("key", "x".repeat(1000)).await.unwrap();
-    cluster.stop(0).await;
-    let (disk, dir) = (cluster.disk(0).clone(), cluster.data_dir(0).join("member"));
-    leave_100_bytes(&disk, &dir);
-    let written = write_old_layout(Arc::new(disk.clone()), &dir, &dir.join("wal"));
-    let refusal = written.expect_err("the disk is full").to_string();
-    assert!(refusal.contains("bytes of free space, the disk has 100;"), "{refusal}");
-    assert!(!disk.exists(&dir.join("checkpoint")).unwrap());
-
-    disk.set_capacity(None);
-    cluster.restart(0).await;
-    assert!(cluster.endpoint(0).get("key").await.unwrap().is_some());
 }

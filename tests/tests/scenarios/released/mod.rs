@@ -1,4 +1,4 @@
-//! Tests that data of a released version opens completely and can be written to, and that the old layout can be converted back.
+//! Tests that data of a released version opens completely and can be written to.
 //!
 //! Each folder holds the data directory and a backup of a member of that commit, and its content as text. The README there
 //! says how they were made.
@@ -13,7 +13,6 @@ mod rolling;
 pub mod sockets;
 mod timelines;
 pub mod users;
-mod way_back;
 mod witness;
 
 use std::fs;

@@ -4,7 +4,6 @@
 
 use kvorum_testkit::{Cluster, Registers, seed};
 
-use super::way_back::downgrade;
 use super::{CONVERTED, OLD_LAYOUT, Release, SEGMENTS, answers, end_alarms, unpacked};
 
 /// The number of acknowledged writes between two restarts.
@@ -28,8 +27,8 @@ async fn grow(release: Release) -> Cluster {
     cluster
 }
 
-/// With `goes_back` each member is killed, and starts on the old layout again.
-async fn roll(release: Release, goes_back: bool) {
+/// Restarts each member under load. None converts its directory a second time.
+async fn roll(release: Release) {
     let mut cluster = grow(release).await;
     let released = cluster.endpoint(0).hash_kv(0).await.expect("a hash");
     let load = Registers::start(cluster.endpoints(), 4, "load/", seed());
@@ -38,14 +37,9 @@ async fn roll(release: Release, goes_back: bool) {
         let conversions =
             |cluster: &mut Cluster| cluster.process(member).log().matches(CONVERTED).count();
         let before = conversions(&mut cluster);
-        if goes_back {
-            cluster.kill(member);
-            downgrade(cluster.data_dir(member), None).expect("the way back");
-        } else {
-            cluster.stop(member).await;
-        }
+        cluster.stop(member).await;
         cluster.restart(member).await;
-        assert_eq!(conversions(&mut cluster), before + usize::from(goes_back));
+        assert_eq!(conversions(&mut cluster), before);
     }
     load.wait_for_progress(WRITES_BETWEEN).await;
     load.finish().await;
@@ -57,15 +51,15 @@ async fn roll(release: Release, goes_back: bool) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_on_an_old_layout_goes_back_and_forth_member_by_member() {
+async fn a_cluster_on_a_converted_layout_restarts_member_by_member() {
     for release in OLD_LAYOUT {
-        roll(release, true).await;
+        roll(release).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_on_released_segments_restarts_member_by_member() {
     for release in SEGMENTS {
-        roll(release, false).await;
+        roll(release).await;
     }
 }

@@ -117,7 +117,7 @@ async fn a_cluster_that_replaces_the_heir_of_a_release_is_found_by_the_same_flag
         let mut cluster = Cluster::of(1).as_processes().flags(upload_flags(&location)).prepare();
         let heir = id(release, "heir");
         let flags =
-            ["--backup-cluster", &heir, "--backup-identity", &location.identity, "--as-heir"];
+            ["--backup-cluster", &heir, "--backup-identity", &location.identity, "--as-successor"];
         tokio::task::block_in_place(|| restore(&cluster, Path::new(&location.url()), &flags));
         cluster.restart(0).await;
         cluster.endpoint(0).put("owner", "upgraded").await.unwrap();

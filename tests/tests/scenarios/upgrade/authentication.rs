@@ -64,7 +64,7 @@ async fn both_versions_accept_the_same_tokens_until_the_password_changes() {
     for (round, version) in WAY.into_iter().enumerate() {
         for member in 0..cluster.len() {
             cluster.stop(member).await;
-            versions.replace(&cluster, member, version);
+            versions.choose(member, version);
             // `restart` would wait for a read without a user.
             cluster.launch(member).await;
             wait_for_readyz(&cluster, member).await;

@@ -43,7 +43,7 @@ async fn assert_wiped_members_rejoin(first: Version, other: Version) {
     assert_whole(&cluster).await;
 
     cluster.stop(1).await;
-    versions.replace(&cluster, 1, other);
+    versions.choose(1, other);
     cluster.restart(1).await;
     for (leader, version) in [(0, other), (1, first)] {
         eventually("the leadership to move", async || {

@@ -110,7 +110,7 @@ async fn a_cluster_version_that_the_release_supports_is_raised_while_its_members
     raise(&server, version).await.expect("all members support the cluster version");
     assert_eq!(server.cluster_version(), version);
     server.stop().await.expect("the member ends well");
-    versions.replace(&cluster, 2, Version::Old);
+    versions.choose(2, Version::Old);
     cluster.restart(2).await;
     cluster.endpoint(2).put("after", "1").await.expect("the release serves at that level");
     cluster.assert_members_agree().await;

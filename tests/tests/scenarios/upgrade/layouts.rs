@@ -68,7 +68,7 @@ async fn a_stopped_or_killed_member_keeps_keys_leases_and_users_in_both_directio
         } else {
             cluster.stop(0).await
         }
-        versions.replace(&cluster, 0, version);
+        versions.choose(0, version);
         cluster.restart(0).await;
         assert_eq!(content(&cluster.endpoint(0)).await, before, "round {round}");
     }
@@ -130,10 +130,10 @@ async fn assert_snapshot_arrives(sender: Version, receiver: Version) {
     for member in 0..2 {
         cluster.stop(member).await;
         assert!(log_summary(&cluster, member).purged > last_received, "member {member}");
-        versions.replace(&cluster, member, sender);
+        versions.choose(member, sender);
         cluster.restart(member).await;
     }
-    versions.replace(&cluster, 2, receiver);
+    versions.choose(2, receiver);
     cluster.restart(2).await;
     let expected = content(&cluster.endpoint(0)).await;
     assert_eq!(content(&cluster.endpoint(2)).await, expected);

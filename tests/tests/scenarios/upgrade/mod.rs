@@ -63,7 +63,7 @@ async fn clients_get_right_answers_while_members_are_replaced() {
                 Version::Old => cluster.kill(member),
                 Version::New => cluster.stop(member).await,
             }
-            versions.replace(&cluster, member, version);
+            versions.choose(member, version);
             load.starts(member);
             if version == Version::Old && versions.old_may_read_before_catch_up() {
                 let _paused = load.pause_serializable_reads().await;
@@ -96,7 +96,7 @@ async fn writes_pause_for_no_longer_than_an_election() {
             load.wait_for_progress(ANSWERS_BETWEEN).await;
             pauses.say(&format!("member {member} leads"));
             cluster.stop(member).await;
-            versions.replace(&cluster, member, version);
+            versions.choose(member, version);
             cluster.restart(member).await;
             load.wait_for_progress(ANSWERS_BETWEEN).await;
             pauses.say(&format!("member {member} is replaced by {version:?}"));

@@ -61,17 +61,6 @@ impl Versions {
         self.old_version >= numbers(first_version(cluster_version))
     }
 
-    /// Prepares a dead member for a start with another version, as `docs/operate/upgrades.md` says.
-    pub fn replace(&self, cluster: &Cluster, member: usize, version: Version) {
-        if version == Version::Old && !self.old_has_segments() {
-            let mut command = Command::new(&self.new);
-            let output = command.arg("downgrade-layout").arg(cluster.data_dir(member)).output();
-            let output = output.expect("the current version starts");
-            assert!(output.status.success(), "{output:?}");
-        }
-        self.choose(member, version);
-    }
-
     /// The state of a stopped member, as the current version reads it.
     pub fn state_of(&self, cluster: &Cluster, member: usize) -> String {
         let mut command = Command::new(&self.new);

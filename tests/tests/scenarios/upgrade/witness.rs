@@ -58,7 +58,7 @@ async fn the_holder_of_a_witness_changes_its_version_and_serves_alone() {
             load.wait_for(ANSWERS_BETWEEN).await;
 
             cluster.stop(holder).await;
-            versions.replace(&cluster, holder, version);
+            versions.choose(holder, version);
             load.starts(holder);
             cluster.restart(holder).await;
             load.wait_for(ANSWERS_BETWEEN).await;
