@@ -137,7 +137,7 @@
 //! | `telemetry` | logs, metrics, traces |
 //! | `tasks` | work in the background: auto-compaction, corruption checks, the revision times |
 //! | `limits` | memory limits, quota, free disk space, fair admission |
-//! | `storage` | the machine's view of a member's directories: mounts, owners, permissions, deletion |
+//! | `storage` | a member's directories: locks, mounts, permissions, deletion, and the staging of a restore |
 //! | [`config`] | settings, from flags, variables and files |
 //! | `platform` | calls and files that differ between Linux and other systems |
 //! | `printing` | macros that print, and do not panic at a closed pipe |

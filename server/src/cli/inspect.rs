@@ -14,9 +14,8 @@ use serde_json::{Value, json};
 
 use super::process::Failure;
 use crate::config::{ForgetSettings, InspectSettings};
-use crate::member::dirs::{Dirs, LOCK};
-use crate::member::error::StartError;
 use crate::member::etcd_data;
+use crate::storage::dirs::{Dirs, DirsError, LOCK};
 use crate::storage::permissions::give_to_owner_of;
 
 /// The first step of the next start, if it has certain flags.
@@ -58,7 +57,7 @@ pub(crate) async fn forget(settings: &ForgetSettings) -> Result<(), Failure> {
     }
     let disk = Arc::new(RealDisk::new());
     let _locks = dirs.lock(&*disk).await.map_err(|error| match error {
-        StartError::Locked(LockError::Held { .. }) => format!("{error}: stop the member first"),
+        DirsError::Lock(LockError::Held { .. }) => format!("{error}: stop the member first"),
         other => other.to_string(),
     })?;
     let was_recorded = dirs.on(disk).forget(*fact)?;

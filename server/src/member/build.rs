@@ -11,7 +11,6 @@ use kvorum_peer::{CoreMember, JoinCredentials, PeerTransport, clock};
 use kvorum_pool::BufferPool;
 use tracing::warn;
 
-use super::dirs::Dirs;
 use super::error::{StartError, unusable};
 use super::open_member::Opened;
 use super::spec::{MemberSpec, Opening};
@@ -26,6 +25,7 @@ use crate::limits::space::Space;
 use crate::net::busy_poll::BusyPoll;
 use crate::net::certificates::MemberTls;
 use crate::net::sockets::Sockets;
+use crate::storage::dirs::Dirs;
 use crate::storage::{Presence, Storage, guard};
 use crate::tasks::backup_status::BackupStatus;
 use crate::tasks::erasure::Eraser;

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use super::join::JoinError;
 use crate::config::ConfigError;
 use crate::net::error::ListenError;
+use crate::storage::dirs::DirsError;
 
 /// Error of a start. Nothing of the member is left running.
 #[derive(Debug, thiserror::Error)]
@@ -92,6 +93,15 @@ impl StartError {
     /// True when the member does not start because it was removed from the cluster.
     pub fn is_removed(&self) -> bool {
         matches!(self, StartError::Member(kvorum_consensus::StartError::Removed))
+    }
+}
+
+impl From<DirsError> for StartError {
+    fn from(error: DirsError) -> StartError {
+        match error {
+            DirsError::Create { path, source } => StartError::DataDir { path, source },
+            DirsError::Lock(error) => StartError::Locked(error),
+        }
     }
 }
 

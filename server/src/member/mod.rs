@@ -2,9 +2,9 @@
 //!
 //! | step | modules |
 //! |---|---|
-//! | lock the directories, and open the ports | [`dirs`], [`open_ports`] |
+//! | open the ports | [`open_ports`] |
 //! | convert the data of an etcd | [`etcd_data`] |
-//! | create it from a backup | [`restore`], [`backups`] |
+//! | create it from a backup | [`backups`] |
 //! | bootstrap a cluster, or join one | [`srv_discovery`], [`join`] |
 //! | open the data, and start the threads | [`open_member`], [`build`], [`workers`] |
 //! | tell it where it runs | [`deployment`], [`kubernetes`] |
@@ -17,22 +17,16 @@
 mod backups;
 mod build;
 mod deployment;
-pub(crate) mod dirs;
 pub(crate) mod error;
 pub(crate) mod etcd_data;
 pub(crate) mod join;
 mod kubernetes;
-#[cfg(feature = "cli")]
-pub(crate) mod leftovers;
 pub(crate) mod lifecycle;
 mod open_member;
 mod open_ports;
 pub(crate) mod pause;
-pub(crate) mod restore;
 mod root_user;
 pub(crate) mod spec;
 #[cfg(feature = "srv")]
 mod srv_discovery;
-#[cfg(feature = "cli")]
-pub(crate) mod staging;
 mod workers;

@@ -12,13 +12,13 @@ use kvorum_heap::Heap;
 use kvorum_peer::{JoinCredentials, PeerCuts, clock};
 use kvorum_pool::BufferPool;
 
-use super::dirs::Dirs;
 use crate::api::host_services::HostServices;
 use crate::api::relay::Relay;
 use crate::config::{MemberConfig, Sizes};
 use crate::limits::descriptors::Descriptors;
 use crate::net::certificates::MemberTls;
 use crate::net::sockets::{GivenSockets, Sockets};
+use crate::storage::dirs::Dirs;
 use crate::telemetry::dispatch::Logs;
 use crate::telemetry::metrics::Metrics;
 use crate::telemetry::start_progress::StartProgress;

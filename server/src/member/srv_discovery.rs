@@ -18,9 +18,9 @@ use kvorum_disk::Disk;
 use tokio::time::timeout;
 use tracing::{debug, info};
 
-use super::dirs::Dirs;
 use super::spec::MemberSpec;
 use crate::config::{Address, ConfigError, InitialCluster, ServerUrl, SrvDiscovery, no_members};
+use crate::storage::dirs::Dirs;
 
 /// Time limit for all answers of a member that has a log already, and hardly needs them.
 const RESTART_TIME_MAX: Duration = Duration::from_secs(2);

@@ -12,8 +12,8 @@ use crate::config::ConvertArguments;
 use crate::member::etcd_data::{
     Source, compare_members, marks, members_flag, nested_data_dir, open,
 };
-use crate::member::restore::{bootstrap, names};
-use crate::member::staging::Staging;
+use crate::storage::restore::{bootstrap, names};
+use crate::storage::staging::Staging;
 
 /// The consequence of an alarm CORRUPT in the data of an etcd.
 const IS_CORRUPT: &str = "the etcd took no writes, and neither does this cluster. Another one may have taken over from that etcd; if \

@@ -21,7 +21,7 @@ use crate::config::{
 };
 use crate::embed::builder::Builder;
 use crate::embed::server::Server;
-use crate::member::staging::Staging;
+use crate::storage::staging::Staging;
 
 /// The name of the temporary member.
 const NAME: &str = "drill";
@@ -79,7 +79,7 @@ fn drill_location(command: &LocationCommand, dir: &Path) -> Result<(), Failure> 
             let Source::Kvorum(state) = source else {
                 unreachable!("a location has kvorum's format")
             };
-            let staging = Staging::begin(&empty)?;
+            let staging = Staging::begin(&empty.member)?;
             install(&empty, staging, &*state, &[], None, &Progress::of_bytes(0)).map(|_| expected)
         })
     })

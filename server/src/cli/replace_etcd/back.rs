@@ -12,9 +12,8 @@ use super::settings_file::SettingsFile;
 use super::systemctl::{self, KVORUM, Unit};
 use crate::cli::process::Failure;
 use crate::config::{MemberConfig, ReplaceEtcdSettings};
-use crate::member::dirs::Dirs;
-use crate::member::etcd_data::free_name;
-use crate::member::leftovers;
+use crate::storage::dirs::{Dirs, free_name};
+use crate::storage::leftovers;
 
 /// The name of kvorum's last data in its data directory, and in the directory of its log.
 const SET_ASIDE: &str = "member.before-etcd";

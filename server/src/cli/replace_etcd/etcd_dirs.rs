@@ -7,7 +7,7 @@ use kvorum_disk::{Disk, OpenMode, RealDisk, write_atomically};
 
 use super::record::Record;
 use crate::cli::process::Failure;
-use crate::member::etcd_data::{MEMBER, free_name};
+use crate::storage::dirs::{MEMBER, free_name};
 use crate::storage::permissions::give_to_owner_of;
 
 /// The name of etcd's data from before the replacement, in its data directory and in the directory of its log.

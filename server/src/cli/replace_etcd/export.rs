@@ -21,9 +21,9 @@ use super::plan::BACK;
 use super::record::Record;
 use super::systemctl::output;
 use crate::cli::process::Failure;
-use crate::cli::snapshot::salvage::write_backup;
-use crate::member::dirs::Dirs;
 use crate::member::etcd_data::{self, members_flag};
+use crate::storage::backup_file::write_backup;
+use crate::storage::dirs::Dirs;
 
 /// The directories for the work in progress, in kvorum's data directory and in etcd's.
 const SCRATCH: &str = "kvorum.export";

@@ -16,10 +16,11 @@ use super::settings_file::{self, SettingsFile};
 use super::systemctl::{KVORUM, Unit};
 use crate::cli::process::Failure;
 use crate::config::{MemberConfig, ReplaceEtcdSettings};
-use crate::member::etcd_data::{self, NEW, Source, bootstrap_in_place};
-use crate::member::leftovers;
-use crate::member::staging::Staging;
+use crate::member::etcd_data::{self, Source, bootstrap_in_place};
 use crate::migration::conversion::{Conversion, Purpose};
+use crate::storage::dirs::NEW;
+use crate::storage::leftovers;
+use crate::storage::staging::Staging;
 
 pub(super) async fn run(settings: &ReplaceEtcdSettings) -> Result<(), Failure> {
     let mut record = match Record::find()? {

@@ -12,8 +12,8 @@ use super::settings_file;
 use super::systemctl::{Account, KVORUM, Unit};
 use crate::cli::process::Failure;
 use crate::config::MemberConfig;
-use crate::member::dirs::Dirs;
-use crate::member::leftovers;
+use crate::storage::dirs::Dirs;
+use crate::storage::leftovers;
 use crate::storage::mounts::{Mounts, resolve};
 
 /// The directory in which `kvorum.service` may create sockets.

@@ -13,7 +13,7 @@ use super::opened::Opened;
 use super::{Progress, Source, install, successor};
 use crate::cli::process::Failure;
 use crate::config::{LocationCommand, RestoreArguments};
-use crate::member::staging::Staging;
+use crate::storage::staging::Staging;
 
 pub(crate) use super::timelines::{list, prune, set_current};
 
@@ -55,7 +55,7 @@ pub(crate) fn restore(
 ) -> Result<(), Failure> {
     settings.member.check_bootstrap()?;
     let opened = Opened::of(command)?;
-    let mut staging = Staging::begin(settings)?;
+    let mut staging = Staging::begin(&settings.member)?;
     let cluster_of =
         |timeline, point| restored(settings, &marks(settings, timeline, point)).cluster;
     let timelines = opened.timelines()?;

@@ -11,8 +11,8 @@ use kvorum_machine::InitialState;
 use super::prefixes::PrefixState;
 use crate::cli::process::Failure;
 use crate::config::RestoreArguments;
-use crate::member::restore::bootstrap;
-use crate::member::staging::Staging;
+use crate::storage::restore::bootstrap;
+use crate::storage::staging::Staging;
 
 /// Maximum revision with which a new cluster may start: it leaves half of all revisions for new writes.
 const REVISION_MAX: i64 = i64::MAX / 2;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use kvorum_disk::{Disk, DiskFile, DiskLock, LockError, OpenMode, RealDisk};
 
-use crate::member::restore::{ProgressLines, describe_progress};
+use crate::storage::restore::{ProgressLines, describe_progress};
 
 /// Interval at which the spinner moves.
 const TICK: Duration = Duration::from_millis(100);

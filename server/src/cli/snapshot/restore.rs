@@ -14,10 +14,10 @@ use super::progress::Progress;
 use crate::cli::process::Failure;
 use crate::config::RestoreArguments;
 use crate::member::etcd_data::{self, Source};
-use crate::member::restore::{last_change_seconds, names};
-use crate::member::staging::Staging;
 use crate::migration::conversion::Conversion;
 use crate::migration::offline::report_alarm;
+use crate::storage::restore::{last_change_seconds, names};
+use crate::storage::staging::Staging;
 
 /// Runs the subcommand.
 pub(crate) fn run(settings: &RestoreArguments) -> Result<(), Failure> {
@@ -29,7 +29,7 @@ pub(crate) fn run(settings: &RestoreArguments) -> Result<(), Failure> {
 pub(crate) fn restore(settings: &RestoreArguments) -> Result<(), Failure> {
     let others = &settings.others[..];
     settings.member.check_bootstrap()?;
-    let staging = Staging::begin(settings)?;
+    let staging = Staging::begin(&settings.member)?;
     if others.is_empty() && etcd_data::is_database(&RealDisk::new(), &settings.path) {
         return restore_etcd_format(settings, staging);
     }

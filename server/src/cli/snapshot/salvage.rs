@@ -1,23 +1,20 @@
 //! `kvorum snapshot salvage`: writes a backup of what is left in the data directory of a member that does not start.
 
 use std::fmt::Write as _;
-use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
 use kvorum_consensus::last_wal_dir;
-use kvorum_disk::{Disk, DiskLock, LockError, OpenMode, RealDisk};
+use kvorum_disk::{Disk, DiskLock, LockError, RealDisk};
+use kvorum_machine::RejectedState;
 use kvorum_machine::salvage::{Losses, REGRANTED_TTL, SalvageError, Salvaged};
-use kvorum_machine::{Backup, RejectedState};
 use kvorum_wal::{Remains, inspect};
 use tempfile::TempDir;
 
 use crate::cli::process::Failure;
 use crate::config::SalvageSettings;
-use crate::member::dirs::LOCK;
-
-/// The bytes of the backup that are written at a time.
-const WRITE_BYTES: usize = 1 << 20;
+use crate::storage::backup_file::write_backup;
+use crate::storage::dirs::LOCK;
 
 /// Runs the subcommand. The report goes to standard output, an error to standard error.
 pub(crate) fn run(settings: &SalvageSettings) -> Result<(), Failure> {
@@ -66,24 +63,6 @@ fn lock_out_member(disk: &RealDisk, data_dir: &Path) -> Result<Option<Box<dyn Di
         }
         locked => Ok(locked.and_then(Result::ok)),
     }
-}
-
-/// Writes the backup to `temporary`, and renames it to `path` once it is durable.
-pub(in crate::cli) fn write_backup(
-    disk: &RealDisk,
-    backup: &mut Backup,
-    temporary: &Path,
-    path: &Path,
-) -> io::Result<()> {
-    let file = disk.open(temporary, OpenMode::Create)?;
-    let mut offset = 0;
-    while offset < backup.bytes() {
-        let chunk = backup.read_at(offset, WRITE_BYTES).map_err(io::Error::other)?;
-        file.write_all_at(offset, &[&chunk])?;
-        offset += chunk.len() as u64;
-    }
-    file.sync_data()?;
-    disk.rename(temporary, path)
 }
 
 /// The first corruption in the log, or its incomplete end. None if the log is whole.

@@ -11,9 +11,9 @@ use kvorum_disk::{Disk, FileLock};
 use kvorum_etcd_data::{DataError, EtcdData, ReadOptions, database_in};
 use kvorum_machine::InitialState;
 
-use super::NEW;
 use crate::config::InitialCluster;
-use crate::member::restore::RestoreError;
+use crate::storage::dirs::NEW;
+use crate::storage::restore::RestoreError;
 
 /// Opens the data of an etcd, and keeps that etcd from being started meanwhile.
 pub(crate) fn open(

@@ -10,7 +10,7 @@ use kvorum_peer::DiscoveryClient;
 use super::convert::open;
 use super::import::{ImportError, is_ours};
 use crate::config::ServerUrl;
-use crate::member::dirs::Dirs;
+use crate::storage::dirs::Dirs;
 
 /// Refuses data with keys that a conversion would drop, and data of which another member is known to run etcd.
 ///

@@ -27,12 +27,9 @@ use tracing::{info, warn};
 
 use super::convert::{Difference, compare_members, convert, marks, members_flag, open};
 use super::source::Source;
-use super::{MEMBER, NEW, RETAINED};
 use crate::config::{DEFAULT_TOKEN, InitialCluster, MemberConfig, ServerUrl, identity};
-use crate::member::restore::RestoreError;
-
-/// Maximum number of originals of earlier restores beside one directory.
-const RETAINED_COUNT_MAX: usize = 100;
+use crate::storage::dirs::{MEMBER, NEW, RETAINED, free_name};
+use crate::storage::restore::RestoreError;
 
 /// The reason why a member does not start on an etcd's data directory.
 #[derive(Debug, thiserror::Error)]
@@ -344,19 +341,6 @@ fn put_in_place(disk: &dyn Disk, data_dir: &Path, separate_log: Option<&Path>) -
         disk.rename(&new_log(log), log)?;
     }
     disk.rename(&data_dir.join(NEW), &data_dir.join(MEMBER))
-}
-
-/// The path itself, or if that exists the first free one of `PATH.2`, `PATH.3` and so on.
-pub(crate) fn free_name(disk: &dyn Disk, path: &Path) -> io::Result<PathBuf> {
-    let numbered =
-        (2..=RETAINED_COUNT_MAX).map(|number| path.with_added_extension(number.to_string()));
-    for candidate in std::iter::once(path.to_owned()).chain(numbered) {
-        if !disk.exists(&candidate)? {
-            return Ok(candidate);
-        }
-    }
-    let text = format!("too many originals of earlier restores: remove {}.*", path.display());
-    Err(io::Error::new(io::ErrorKind::AlreadyExists, text))
 }
 
 fn report(data: &EtcdData, retained: &Path) {

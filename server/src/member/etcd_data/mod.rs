@@ -13,14 +13,6 @@ mod tests;
 pub(crate) use convert::{compare_members, convert, marks, members_flag, open};
 pub(crate) use implied::check_implied;
 pub(crate) use import::{
-    ImportError, bootstrap_in_place, free_name, nested_data_dir, refuse, refuse_unfinished,
-    take_over,
+    ImportError, bootstrap_in_place, nested_data_dir, refuse, refuse_unfinished, take_over,
 };
 pub(crate) use source::{Source, is_database};
-
-/// The directory of a member, in its data directory.
-pub(crate) const MEMBER: &str = "member";
-/// The new member's directory while it is written.
-pub(crate) const NEW: &str = "member.new";
-/// The directory of the etcd's data after it was converted in place.
-pub(crate) const RETAINED: &str = "member.etcd";

@@ -29,7 +29,6 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::dirs::Dirs;
 use super::error::{FatalError, StartError};
 use super::open_ports::OpenPorts;
 use super::pause::Pause;
@@ -39,6 +38,7 @@ use super::workers::WorkerThreads;
 use crate::api::grpc::Watches;
 use crate::limits::memory::MemoryMonitor;
 use crate::net::sockets::BoundUrls;
+use crate::storage::dirs::Dirs;
 use crate::tasks::corruption::ChecksDone;
 use crate::tasks::revision_times::RevisionTimes;
 use crate::telemetry::metrics::{MetricsThread, Pages};

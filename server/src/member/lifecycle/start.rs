@@ -34,7 +34,6 @@ use crate::limits::space;
 use crate::member::backups::{PendingBackups, open_witness};
 use crate::member::build::{Built, build};
 use crate::member::deployment::Deployment;
-use crate::member::dirs::Dirs;
 use crate::member::error::StartError;
 use crate::member::etcd_data;
 use crate::member::open_ports::OpenPorts;
@@ -44,6 +43,7 @@ use crate::member::spec::MemberSpec;
 use crate::member::workers::{self, WorkerThreads};
 use crate::net::certificates::MemberTls;
 use crate::net::sockets::{BoundUrls, Sockets, advertised, listen};
+use crate::storage::dirs::Dirs;
 use crate::tasks::corruption::{self, ChecksDone};
 use crate::tasks::{attributes, auto_compaction, near_quota};
 use crate::telemetry::metrics::{

@@ -19,12 +19,12 @@ use super::error::{MigrateError, Result};
 use super::origin;
 use super::remote::{Remote, WORK_TIME_MAX};
 use crate::config::{ClusterState, FollowArguments, MemberConfig};
-use crate::member::dirs::Dirs;
-use crate::member::etcd_data::{self, MEMBER, NEW, Source};
-use crate::member::leftovers;
-use crate::member::restore::bootstrap;
+use crate::member::etcd_data::{self, Source};
 use crate::migration::conversion::{Conversion, Purpose};
 use crate::net::sockets::check_free;
+use crate::storage::dirs::{Dirs, MEMBER, NEW};
+use crate::storage::leftovers;
+use crate::storage::restore::bootstrap;
 
 /// A backup of the etcd, in the new data directory until it is read.
 pub(super) const BACKUP: &str = "etcd-backup.db";

@@ -12,8 +12,7 @@ use kvorum_disk::{Disk, KnownFiles, RealDisk};
 use kvorum_etcd_data::database_in;
 use kvorum_machine::RESTORED_AT;
 
-use super::dirs::{Dirs, LOCK};
-use super::etcd_data::{MEMBER, NEW, RETAINED, free_name};
+use super::dirs::{Dirs, LOCK, MEMBER, NEW, RETAINED, free_name};
 use super::restore::RestoreError;
 
 /// The entries that a file system makes by itself.

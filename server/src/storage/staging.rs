@@ -12,12 +12,11 @@ use kvorum_consensus::{Bootstrap, bootstrap_member, clear_member_dir};
 use kvorum_disk::{Disk, DiskLock, FileLock, RealDisk};
 use kvorum_machine::InitialState;
 
-use crate::config::RestoreArguments;
-use crate::member::dirs::{Dirs, LOCK};
-use crate::member::etcd_data::{MEMBER, NEW};
-use crate::member::leftovers;
-use crate::member::restore::RestoreError;
+use crate::config::MemberConfig;
+use crate::storage::dirs::{Dirs, LOCK, MEMBER, NEW};
+use crate::storage::leftovers;
 use crate::storage::permissions::give_to_owner_of;
+use crate::storage::restore::RestoreError;
 
 type LastStep = Box<dyn FnOnce() -> io::Result<()> + Send + Sync>;
 
@@ -37,8 +36,8 @@ pub(crate) struct Staging {
 
 impl Staging {
     /// Fails unless the data directory is empty, or holds only [`leftovers`]. An interrupted restore is deleted.
-    pub(crate) fn begin(settings: &RestoreArguments) -> Result<Staging, RestoreError> {
-        let storage = &settings.member.storage;
+    pub(crate) fn begin(config: &MemberConfig) -> Result<Staging, RestoreError> {
+        let storage = &config.storage;
         Staging::begin_in(&storage.data_dir, storage.wal_dir.as_deref())
     }
 

@@ -1,6 +1,7 @@
 //! A member's directories, and the locks that keep other processes out of them.
 
 use std::fs::{File, TryLockError};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,16 +10,33 @@ use kvorum_consensus::Directory;
 use kvorum_disk::{Disk, DiskLock, FileLock, LockError};
 use tokio::time::{Instant, sleep};
 
-use super::error::{StartError, unusable};
 use crate::config::MemberConfig;
 use crate::storage::permissions::give_to_owner_of;
 
 /// The file whose lock keeps other processes out of the data directory.
 pub(crate) const LOCK: &str = "LOCK";
 
+/// The directory of a member, in its data directory.
+pub(crate) const MEMBER: &str = "member";
+/// The new member's directory while it is written.
+pub(crate) const NEW: &str = "member.new";
+/// The directory of the etcd's data after it was converted in place.
+pub(crate) const RETAINED: &str = "member.etcd";
+/// Maximum number of originals of earlier restores beside one directory.
+const RETAINED_COUNT_MAX: usize = 100;
+
 /// Time to wait for a lock that another process holds, and the interval between attempts.
 const LOCK_TIME_MAX: Duration = Duration::from_secs(1);
 const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The reason why a member's directories could not be locked.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum DirsError {
+    #[error("cannot create {path}: {source}")]
+    Create { path: PathBuf, source: io::Error },
+    #[error(transparent)]
+    Lock(#[from] LockError),
+}
 
 /// The directories of a member.
 pub(crate) struct Dirs {
@@ -45,8 +63,9 @@ impl Dirs {
     }
 
     /// Locks the data directory, and the log directory if it exists and lies elsewhere.
-    pub(crate) async fn lock(&self, disk: &dyn Disk) -> Result<Vec<Box<dyn DiskLock>>, StartError> {
-        disk.create_dir_all(&self.data).map_err(unusable(&self.data))?;
+    pub(crate) async fn lock(&self, disk: &dyn Disk) -> Result<Vec<Box<dyn DiskLock>>, DirsError> {
+        let created = disk.create_dir_all(&self.data);
+        created.map_err(|source| DirsError::Create { path: self.data.clone(), source })?;
         let file = self.data.join(LOCK);
         let mut locks = vec![retry(|| disk.lock(&file)).await?];
         // A file of root would keep the owner of the directory from starting a member there.
@@ -67,6 +86,19 @@ impl Dirs {
             Err(TryLockError::Error(_)) => Ok(None),
         }
     }
+}
+
+/// The path itself, or if that exists the first free one of `PATH.2`, `PATH.3` and so on.
+pub(crate) fn free_name(disk: &dyn Disk, path: &Path) -> io::Result<PathBuf> {
+    let numbered =
+        (2..=RETAINED_COUNT_MAX).map(|number| path.with_added_extension(number.to_string()));
+    for candidate in std::iter::once(path.to_owned()).chain(numbered) {
+        if !disk.exists(&candidate)? {
+            return Ok(candidate);
+        }
+    }
+    let text = format!("too many originals of earlier restores: remove {}.*", path.display());
+    Err(io::Error::new(io::ErrorKind::AlreadyExists, text))
 }
 
 /// Takes a lock, retrying for [`LOCK_TIME_MAX`]. It may still be held for a moment by a member that is stopping.
