@@ -128,10 +128,10 @@
 //! | folder | holds |
 //! |---|---|
 //! | `cli` | the executable: serving, `dev`, `snapshot`, `wal`, `etcdutl`; signals and systemd |
-//! | `migration` | moves from etcd and back, offline or live |
 //! | `embed` | members inside a program: [`Builder`], [`Server`], [`Cluster`] |
 //! | `member` | one member: bootstrap, start, threads, shutdown |
 //! | `api` | the requests of clients: gRPC, HTTP, users, the audit log, errors |
+//! | `migration` | everything about moving from etcd and back: conversion, live migration, relay, `replace-etcd` |
 //! | `doctor` | samples of a member, reports between members, and the findings that follow from them |
 //! | `net` | sockets, certificates, connections |
 //! | `telemetry` | logs, metrics, traces |
@@ -166,7 +166,6 @@ mod doctor;
 mod embed;
 mod limits;
 mod member;
-#[cfg(feature = "cli")]
 mod migration;
 mod net;
 mod platform;

@@ -9,12 +9,12 @@ use kvorum_watch::Hub;
 
 use super::audit::AuditLog;
 use super::auth::Authenticator;
-use super::relay::Relay;
 use crate::config::MemberConfig;
 use crate::doctor::Doctor;
 use crate::limits::fairness::Clients;
 use crate::limits::memory::{Memory, MemoryLimit, Traffic};
 use crate::limits::space::Space;
+use crate::migration::relay::Relay;
 use crate::net::busy_poll::BusyPoll;
 use crate::storage::Storage;
 use crate::tasks::backup_status::BackupStatus;

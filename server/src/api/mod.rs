@@ -6,7 +6,7 @@
 //!                        +--> http: health, metrics, and the JSON gateway, which makes gRPC calls
 //! ```
 //!
-//! It may use `doctor`, `net`, `telemetry`, `tasks`, `limits`, `storage` and `config`.
+//! It may use `migration`, `doctor`, `net`, `telemetry`, `tasks`, `limits`, `storage` and `config`.
 
 pub(crate) mod audit;
 pub(crate) mod auth;
@@ -16,4 +16,3 @@ pub(crate) mod grpc;
 pub(crate) mod host_services;
 pub(crate) mod http;
 pub(crate) mod ports;
-pub(crate) mod relay;

@@ -8,6 +8,7 @@
 //! | 2 | an invalid command line |
 
 use std::ffi::OsString;
+use std::future::pending;
 use std::pin::pin;
 use std::process::ExitCode;
 
@@ -26,8 +27,7 @@ use super::process::{
     Failure, Signals, catch_if_init, exit, exit_code, failed, raise_descriptor_limit, removed,
 };
 use super::snapshot::{dump, location, restore, salvage, status};
-use super::{dev, drill, inspect, replace_etcd, systemd, wal};
-use crate::api::relay::Relay;
+use super::{dev, drill, inspect, systemd, wal};
 use crate::config::{
     Action, Diagnostics, FollowArguments, LocationAction, LogConfig, LogFormat, MemberConfig,
     RequestError, SnapshotAction, SourceSettings, parse_action, similar_command, version,
@@ -37,8 +37,9 @@ use crate::embed::server::Server;
 use crate::limits::memory;
 use crate::member::error::FatalError;
 use crate::member::lifecycle::STOP_TIME_MAX;
-use crate::migration::live;
 use crate::migration::live::MigrateError;
+use crate::migration::relay::Relay;
+use crate::migration::{live, replace_etcd};
 use crate::telemetry::logging;
 
 /// Runs the executable with these arguments (without its name) and this environment. Secrets among the arguments of the process
@@ -282,6 +283,13 @@ async fn serve_member(
             exit(0)
         }
     };
+    let migrating = async {
+        // If the member stops instead, `Server::wait` reports that.
+        if server.ready().await.is_err() {
+            return pending().await;
+        }
+        live::run(server.consensus(), server.core(), config, from, &relay, orders).await
+    };
     let ended = tokio::select! {
         ended = server.wait() => {
             return Ok(match ended {
@@ -295,7 +303,7 @@ async fn serve_member(
             });
         }
         never = systemd::run_watchdog(&server) => match never {},
-        ended = live::run(&server, config, from, &relay, orders) => ended,
+        ended = migrating => ended,
         name = signals.next() => {
             info!(signal = name, "stopping");
             systemd::stopping();

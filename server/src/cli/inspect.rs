@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use super::process::Failure;
 use crate::config::{ForgetSettings, InspectSettings};
-use crate::member::etcd_data;
+use crate::migration::etcd_data;
 use crate::storage::dirs::{Dirs, DirsError, LOCK};
 use crate::storage::permissions::give_to_owner_of;
 

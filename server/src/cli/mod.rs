@@ -9,7 +9,6 @@ pub mod etcdutl;
 mod inspect;
 mod obstacles;
 mod process;
-mod replace_etcd;
 mod snapshot;
 mod systemd;
 mod wal;

@@ -24,7 +24,7 @@ use tracing::debug;
 
 use crate::embed::server::Server;
 use crate::platform;
-use crate::telemetry::start_progress::StartProgress;
+use crate::telemetry::start_progress::{SERVING, StartProgress, WAITING};
 
 /// Time between two extensions of the start.
 const EXTENSION_INTERVAL: Duration = Duration::from_secs(5);
@@ -35,10 +35,6 @@ const EXTENSION: Duration = Duration::from_secs(90);
 /// A start that waits for other machines holds up the boot of this one. So after this time the unit counts as started, and the
 /// member keeps waiting.
 const QUORUM_WAIT_MAX: Duration = Duration::from_secs(30);
-
-/// The texts of `systemctl status` for a member that has opened its data.
-pub(super) const WAITING: &str = "waiting for the cluster";
-pub(super) const SERVING: &str = "serving clients";
 
 fn notify(states: &[NotifyState<'_>]) {
     let socket = std::env::var_os("NOTIFY_SOCKET").unwrap_or_default();

@@ -3,7 +3,6 @@
 //! | step | modules |
 //! |---|---|
 //! | open the ports | [`open_ports`] |
-//! | convert the data of an etcd | [`etcd_data`] |
 //! | create it from a backup | [`backups`] |
 //! | bootstrap a cluster, or join one | [`srv_discovery`], [`join`] |
 //! | open the data, and start the threads | [`open_member`], [`build`], [`workers`] |
@@ -11,14 +10,13 @@
 //!
 //! [`lifecycle`] takes these steps, and those of the shutdown.
 //!
-//! It may use `api`, `net`, `telemetry`, `tasks`, `limits`, `storage` and `config`.
+//! It may use `api`, `migration`, `net`, `telemetry`, `tasks`, `limits`, `storage` and `config`.
 
 #[cfg_attr(not(feature = "backup"), path = "backups/disabled.rs")]
 mod backups;
 mod build;
 mod deployment;
 pub(crate) mod error;
-pub(crate) mod etcd_data;
 pub(crate) mod join;
 mod kubernetes;
 pub(crate) mod lifecycle;

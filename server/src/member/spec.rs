@@ -13,9 +13,9 @@ use kvorum_peer::{JoinCredentials, PeerCuts, clock};
 use kvorum_pool::BufferPool;
 
 use crate::api::host_services::HostServices;
-use crate::api::relay::Relay;
 use crate::config::{MemberConfig, Sizes};
 use crate::limits::descriptors::Descriptors;
+use crate::migration::relay::Relay;
 use crate::net::certificates::MemberTls;
 use crate::net::sockets::{GivenSockets, Sockets};
 use crate::storage::dirs::Dirs;

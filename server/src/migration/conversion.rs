@@ -10,8 +10,8 @@ use kvorum_auth::AuthState;
 use kvorum_machine::{Alarm, CheckpointError, InitialBlocks, InitialLease, InitialState};
 use kvorum_policy::migration::REPLAYING_ALARM;
 
-use crate::api::relay::corrupt_alarm;
-use crate::member::etcd_data::Source;
+use crate::migration::etcd_data::Source;
+use crate::migration::relay::corrupt_alarm;
 
 /// Interval at which the spinner moves.
 const TICK: Duration = Duration::from_millis(100);

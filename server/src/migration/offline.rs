@@ -9,7 +9,7 @@ use kvorum_etcd_data::{EtcdData, ReadOptions};
 
 use super::conversion::Conversion;
 use crate::config::ConvertArguments;
-use crate::member::etcd_data::{
+use crate::migration::etcd_data::{
     Source, compare_members, marks, members_flag, nested_data_dir, open,
 };
 use crate::storage::restore::{bootstrap, names};

@@ -16,6 +16,10 @@ use parking_lot::Mutex;
 use tokio::time::sleep;
 use tracing::info;
 
+/// The texts of `systemctl status` for a member that has opened its data.
+pub(crate) const WAITING: &str = "waiting for the cluster";
+pub(crate) const SERVING: &str = "serving clients";
+
 /// Time between two lines in the log.
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 

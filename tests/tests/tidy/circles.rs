@@ -20,10 +20,10 @@ const PASSED_ON_MAX: usize = 8;
 const SERVER: &str = "server/src";
 const SERVER_LAYERS: [&str; 14] = [
     "cli",
-    "migration",
     "embed",
     "member",
     "api",
+    "migration",
     "doctor",
     "net",
     "telemetry",

@@ -13,8 +13,8 @@ use kvorum_proto::errors::EtcdError;
 use tonic::{Code, Status};
 
 use super::auth;
-use super::relay::Refusal;
 use crate::limits::memory::Shortage;
+use crate::migration::relay::Refusal;
 
 /// Response header with the reason for an error, where etcd's text says less.
 pub(crate) const REASON: &str = "kvorum-reason";

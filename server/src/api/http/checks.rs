@@ -14,7 +14,7 @@ use super::query::Query;
 use super::respond;
 use crate::api::errors::CallError;
 use crate::api::grpc::{Context, ReplyBody};
-use crate::api::relay::is_migration_alarm;
+use crate::migration::relay::is_migration_alarm;
 
 /// A health check.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]

@@ -12,7 +12,7 @@ use kvorum_disk::Disk;
 use kvorum_machine::{BackupDigest, BackupLabel, NamedBase};
 
 use crate::cli::process::Failure;
-use crate::member::etcd_data;
+use crate::migration::etcd_data;
 
 /// The files of one backup.
 #[derive(Debug, Eq, PartialEq)]

@@ -14,7 +14,7 @@ use kvorum_types::Revision;
 
 use super::{BackupFiles, Progress};
 use crate::cli::process::Failure;
-use crate::member::etcd_data;
+use crate::migration::etcd_data;
 
 /// A change as a backup holds it.
 pub(crate) struct Change<'a> {

@@ -12,7 +12,7 @@ use super::files::{BackupFiles, check};
 use crate::cli::process::Failure;
 use crate::config::SnapshotOutput;
 use crate::config::version::VERSIONS;
-use crate::member::etcd_data;
+use crate::migration::etcd_data;
 
 const HEADINGS: [&str; 5] = ["hash", "revision", "total keys", "total size", "version"];
 

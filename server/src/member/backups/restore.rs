@@ -23,8 +23,8 @@ use tracing::{info, warn};
 
 use super::locations;
 use crate::config::MemberConfig;
-use crate::member::etcd_data;
 use crate::member::spec::Opening;
+use crate::migration::etcd_data;
 use crate::storage::restore::{ProgressLines, describe_progress, last_change_seconds};
 
 /// The reason why `--restore-from` has made no member.

@@ -9,7 +9,7 @@ use kvorum_proto::api::mvccpb::event::EventType;
 
 use super::error::{MigrateError, Result};
 use super::remote::Remote;
-use crate::api::relay::EVERY_KEY;
+use crate::migration::relay::EVERY_KEY;
 
 /// Size of the changes that are read ahead. One response may exceed it.
 const BUFFER_BYTES_MAX: usize = 16 * 1024 * 1024;

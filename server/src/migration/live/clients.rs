@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 use super::error::{MigrateError, Result};
 use super::remote::{Remote, RemoteMember};
-use crate::api::relay::API_VERSION;
+use crate::migration::relay::API_VERSION;
 
 /// Number of times that the metrics are read, and the pause between them. Calls in that time count as recent.
 const SAMPLE_COUNT: usize = 5;

@@ -17,7 +17,7 @@ use prost::Message;
 
 use super::changes::Revision;
 use super::replica::Grant;
-use crate::api::relay::corrupt_alarm;
+use crate::migration::relay::corrupt_alarm;
 
 /// A command of the member itself, which needs no permission.
 pub(super) fn command(kind: CommandKind, request: &impl Message) -> Command {

@@ -14,7 +14,7 @@ use kvorum_types::key_after;
 use super::error::{MigrateError, Result};
 use super::remote::Remote;
 use super::replica::Replica;
-use crate::api::relay::EVERY_KEY;
+use crate::migration::relay::EVERY_KEY;
 
 /// Number of attempts. One fails if a side is compacted meanwhile.
 const ATTEMPTS_MAX: usize = 5;

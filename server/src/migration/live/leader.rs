@@ -15,7 +15,7 @@ use super::remote::Remote;
 use super::replica::{LeaseChanges, Replay, Replica};
 use super::source::Source;
 use super::target::Target;
-use crate::api::relay::{phase_of, wait_until};
+use crate::migration::relay::{phase_of, wait_until};
 
 /// Interval at which the etcd is asked for what a watch does not show.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

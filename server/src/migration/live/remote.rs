@@ -12,8 +12,8 @@ use prost::Message;
 use tonic::{Code, Status};
 
 use super::error::{MigrateError, Result};
-use crate::api::relay::{API_VERSION, Accounts, AuthStatus, EVERY_KEY, revision_request};
 use crate::config::{SourceSettings, SourceUser};
+use crate::migration::relay::{API_VERSION, Accounts, AuthStatus, EVERY_KEY, revision_request};
 
 /// Time limit for a call that reads all data.
 pub(super) const WORK_TIME_MAX: Duration = Duration::from_secs(600);

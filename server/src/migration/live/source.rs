@@ -16,7 +16,7 @@ use super::error::{MigrateError, Result};
 use super::progress::ProgressTracker;
 use super::remote::Remote;
 use super::target::read_page;
-use crate::api::relay::{EVERY_KEY, Upstream, UpstreamSlot, phase_of, revision_request};
+use crate::migration::relay::{EVERY_KEY, Upstream, UpstreamSlot, phase_of, revision_request};
 
 /// Interval at which the etcd is asked for its revision and its users.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

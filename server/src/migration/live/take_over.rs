@@ -16,7 +16,7 @@ use super::replica::{Replay, Replica};
 use super::steps::Steps;
 use super::target::Target;
 use super::{clients, users};
-use crate::api::relay::Accounts;
+use crate::migration::relay::Accounts;
 
 /// Replays the etcd, and takes over on request. Returns once an attempt has interrupted the replay, with any outcome.
 pub(super) async fn serve(

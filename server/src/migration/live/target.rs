@@ -21,7 +21,7 @@ use super::commands::{self, change_alarm, command, entry, grant, no_change, revo
 use super::error::{MigrateError, Result};
 use super::remote::Remote;
 use super::replica::{Grant, LeaseChanges, Page, Replica};
-use crate::api::relay::{Phase, has_other_alarm, phase_of};
+use crate::migration::relay::{Phase, has_other_alarm, phase_of};
 use crate::tasks::corruption::read_with_repair;
 
 /// Pause before an entry is appended again that did not reach the log.

@@ -10,6 +10,7 @@ use kvorum_peer::CoreMember;
 use kvorum_policy::migration::Phase;
 use kvorum_policy::migration::member::{self as policy, Action, Duties, Duty, Facts};
 use kvorum_proto::admin::SetUpstreamRequest;
+use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 use tracing::{debug, info, warn};
@@ -22,11 +23,10 @@ use super::remote::Remote;
 use super::source::Source;
 use super::target::Target;
 use super::{origin, take_over};
-use crate::api::relay::{
+use crate::config::{MemberConfig, ServerUrl, SourceSettings, SourceUser};
+use crate::migration::relay::{
     Order, OrderKind, Refusal, Relay, UpstreamSlot, has_other_alarm, phase_of,
 };
-use crate::config::{MemberConfig, ServerUrl, SourceSettings, SourceUser};
-use crate::embed::server::Server;
 
 /// Interval at which the phase is read during a migration.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -42,8 +42,9 @@ const FENCED: &str = "follows no etcd, and refuses writes: it has handed over wi
 
 /// The migration of one member.
 struct Task<'a> {
-    server: &'a Server,
     member: &'a CoreMember,
+    /// The runtime of the member's consensus.
+    core: &'a Handle,
     options: &'a MemberConfig,
     relay: &'a Relay,
     source: Option<Source>,
@@ -54,21 +55,18 @@ struct Task<'a> {
     orders: mpsc::Receiver<Order>,
 }
 
-/// Runs until the migration cannot continue. `from` is the etcd that the command line names.
+/// Runs on a member that is ready, until the migration cannot continue. `from` is the etcd that the command line names.
 pub(crate) async fn run(
-    server: &Server,
+    member: &CoreMember,
+    core: &Handle,
     options: &MemberConfig,
     from: Option<&SourceSettings>,
     relay: &Relay,
     orders: mpsc::Receiver<Order>,
 ) -> MigrateError {
-    // The caller notices if the member stops.
-    if server.ready().await.is_err() {
-        return pending().await;
-    }
     let mut task = Task {
-        server,
-        member: server.consensus(),
+        member,
+        core,
         options,
         relay,
         source: None,
@@ -220,7 +218,7 @@ impl Task<'_> {
         request.report("asking for the leadership of the new cluster");
         for _ in 0..LEADERSHIP_REQUESTS_MAX {
             let member = self.member.clone();
-            drop(self.server.core().spawn(async move { member.request_leadership().await }).await);
+            drop(self.core.spawn(async move { member.request_leadership().await }).await);
             if self.member.status().is_leader {
                 return self.take_overs.requeue(request);
             }
@@ -237,8 +235,7 @@ impl Task<'_> {
         let next = policy::next_leader(status.id, voters);
         if status.is_leader && next.is_some() && phase_of(self.member.reader()).is_replaying {
             let member = self.member.clone();
-            let passing =
-                self.server.core().spawn(async move { member.transfer_leadership(next).await });
+            let passing = self.core.spawn(async move { member.transfer_leadership(next).await });
             debug!(result = ?passing.await, "passed the leadership on: this member knows no etcd");
         }
     }

@@ -26,7 +26,7 @@ use super::error::{MigrateError, Result};
 use super::remote::Remote;
 use super::snapshot::{BACKUP, receive};
 use super::target::Target;
-use crate::api::relay::{Accounts, AuthStatus};
+use crate::migration::relay::{Accounts, AuthStatus};
 
 /// The interval at which the etcd is asked whether its users have changed.
 const FOLLOW_INTERVAL: Duration = Duration::from_secs(1);

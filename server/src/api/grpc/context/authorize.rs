@@ -27,7 +27,7 @@ use super::shared::Context;
 use crate::api::auth::Identity;
 use crate::api::errors::CallError;
 use crate::api::grpc::wire::decode::decode;
-use crate::api::relay::{Upstream, UpstreamSlot, revision_request};
+use crate::migration::relay::{Upstream, UpstreamSlot, revision_request};
 
 /// The time for which a call waits in a pause for the etcd's users. After it, those of this cluster apply.
 const PAUSE_WAIT_MAX: Duration = Duration::from_secs(1);

@@ -34,7 +34,7 @@ use super::permit::{Origin, Permit};
 use super::shared::Context;
 use crate::api::errors::CallError;
 use crate::api::grpc::wire::decode::decode;
-use crate::api::relay::{
+use crate::migration::relay::{
     Phase, Upstream, UpstreamSlot, is_migration_alarm, phase_of, revision_request, wait_until,
 };
 

@@ -31,8 +31,8 @@ use super::watches::GuardedHub;
 use crate::api::auth::Authenticator;
 use crate::api::components::{Components, Maintenance, Resources, Telemetry};
 use crate::api::errors::CallError;
-use crate::api::relay::Relay;
 use crate::config::MemberConfig;
+use crate::migration::relay::Relay;
 use crate::telemetry::metrics::Pages;
 use crate::telemetry::traces;
 

@@ -13,11 +13,11 @@ use kvorum_proto::api::mvccpb::event::EventType;
 use kvorum_types::key_after;
 
 use super::pipeline::{RevisionPipeline, divided};
-use crate::api::relay::EVERY_KEY;
 use crate::migration::live::changes::Revision;
 use crate::migration::live::error::{BackError, MigrateError, Result};
 use crate::migration::live::remote::Remote;
 use crate::migration::live::replica::{Grant, LeaseChanges, Page, Replica};
+use crate::migration::relay::EVERY_KEY;
 
 /// Number of leases that are granted at a time.
 const GRANTS_MAX: usize = 16;

@@ -9,10 +9,10 @@ use kvorum_auth::{AuthState, Change, ROOT, Secret};
 use kvorum_client::{Error, EtcdError};
 use tonic::Code;
 
-use crate::api::relay::revision_request;
 use crate::config::SourceUser;
 use crate::migration::live::error::Result;
 use crate::migration::live::remote::Remote;
+use crate::migration::relay::revision_request;
 
 /// The password of the user `root`, which etcd needs for authentication.
 const PASSWORD: &str = "kvorum migrate back";

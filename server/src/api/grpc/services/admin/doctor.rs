@@ -17,8 +17,8 @@ use crate::api::errors::CallError;
 use crate::api::grpc::call::Call;
 use crate::api::grpc::context::Context;
 use crate::api::grpc::wire::reply::{self, ReplyBody, frame};
-use crate::api::relay::is_migration_alarm;
 use crate::doctor::describe_settings;
+use crate::migration::relay::is_migration_alarm;
 
 /// Diagnoses the cluster as this member sees it.
 pub(crate) async fn diagnose(call: Call<'_>) -> Result<Bytes, CallError> {

@@ -8,7 +8,7 @@ use kvorum_proto::admin::{
 use crate::api::errors::CallError;
 use crate::api::grpc::call::Call;
 use crate::api::grpc::wire::reply::frame;
-use crate::api::relay::{OrderKind, Refusal, UpstreamSlot};
+use crate::migration::relay::{OrderKind, Refusal, UpstreamSlot};
 
 pub(crate) async fn set_upstream(call: Call<'_>) -> Result<Bytes, CallError> {
     let request: SetUpstreamRequest = call.accept()?;

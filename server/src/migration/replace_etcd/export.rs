@@ -16,12 +16,12 @@ use kvorum_machine::{AlarmKind, Member, Progress};
 use kvorum_policy::migration::host::Facts;
 use kvorum_wal::Remains;
 
+use super::Failure;
 use super::etcd_dirs::{create_missing, put_in_place};
 use super::plan::BACK;
 use super::record::Record;
 use super::systemctl::output;
-use crate::cli::process::Failure;
-use crate::member::etcd_data::{self, members_flag};
+use crate::migration::etcd_data::{self, members_flag};
 use crate::storage::backup_file::write_backup;
 use crate::storage::dirs::Dirs;
 

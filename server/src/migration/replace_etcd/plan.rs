@@ -4,8 +4,8 @@ use std::io::{IsTerminal, stdin};
 
 use kvorum_policy::migration::host::{self, Facts, Refusal, Step};
 
+use super::Failure;
 use super::cluster::Answer;
-use crate::cli::process::Failure;
 
 /// The names that differ between the two directions.
 pub(super) struct Direction {

@@ -5,8 +5,8 @@ use std::path::Path;
 
 use kvorum_disk::{Disk, OpenMode, RealDisk, write_atomically};
 
+use super::Failure;
 use super::record::Record;
-use crate::cli::process::Failure;
 use crate::storage::dirs::{MEMBER, free_name};
 use crate::storage::permissions::give_to_owner_of;
 

@@ -4,16 +4,16 @@ use std::path::Path;
 
 use kvorum_disk::{Disk, RealDisk};
 
+use super::Failure;
 use super::systemctl::{KVORUM, Unit};
 use super::{back, forward};
-use crate::cli::process::Failure;
 use crate::config::ReplaceEtcdSettings;
 
 /// Keeps a second run of the command out.
 const LOCK: &str = "/run/kvorum-replace-etcd.lock";
 
 /// Runs the subcommand. The plan and the steps go to standard output.
-pub(in crate::cli) async fn run(settings: &ReplaceEtcdSettings) -> Result<(), Failure> {
+pub(crate) async fn run(settings: &ReplaceEtcdSettings) -> Result<(), Failure> {
     if !rustix::process::geteuid().is_root() {
         return Err("this command stops and starts services: run it as root, with sudo".into());
     }

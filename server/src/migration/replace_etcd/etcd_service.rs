@@ -6,9 +6,9 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use super::Failure;
 use super::record::{Record, Stage};
 use super::systemctl::Unit;
-use crate::cli::process::Failure;
 use crate::config::EtcdSettings;
 use crate::platform::{ServiceProcess, processes_in};
 

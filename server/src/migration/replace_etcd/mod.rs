@@ -28,4 +28,7 @@ mod record;
 mod settings_file;
 mod systemctl;
 
-pub(super) use command::run;
+pub(crate) use command::run;
+
+/// The error that ends the command. It is only printed, so any error converts to it.
+type Failure = Box<dyn std::error::Error + Send + Sync>;

@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use kvorum_disk::{Disk, RealDisk};
 use tokio::time::sleep;
 
-use crate::cli::process::Failure;
-use crate::cli::systemd::{SERVING, WAITING};
+use super::Failure;
+use crate::telemetry::start_progress::{SERVING, WAITING};
 
 pub(super) const KVORUM: &str = "kvorum.service";
 

@@ -3,6 +3,7 @@
 use kvorum_disk::{Disk, KnownFiles, RealDisk};
 use kvorum_types::ClusterId;
 
+use super::Failure;
 use super::cluster::{Answer, Cluster};
 use super::etcd_service::EtcdService;
 use super::export::{self, RestoreTool};
@@ -10,7 +11,6 @@ use super::plan::{BACK, Plan};
 use super::record::{Record, Stage};
 use super::settings_file::SettingsFile;
 use super::systemctl::{self, KVORUM, Unit};
-use crate::cli::process::Failure;
 use crate::config::{MemberConfig, ReplaceEtcdSettings};
 use crate::storage::dirs::{Dirs, free_name};
 use crate::storage::leftovers;

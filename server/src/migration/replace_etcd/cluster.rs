@@ -8,7 +8,7 @@ use kvorum_client::{Client, Config, Credentials, Error, EtcdError, TlsConfig};
 use kvorum_policy::migration::host::{Facts, HOST_FENCE};
 use kvorum_proto::api::etcdserverpb as pb;
 
-use crate::cli::process::Failure;
+use super::Failure;
 use crate::config::{Address, MemberConfig, ReplaceEtcdSettings, ServerUrl};
 
 /// The time limit of each call. A member without a quorum lets calls wait.

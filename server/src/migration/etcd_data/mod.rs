@@ -1,4 +1,4 @@
-//! The data directory of an etcd: refused or converted when a member starts on it. `migration` converts by the same steps.
+//! The data directory of an etcd: refused or converted when a member starts on it. The commands convert by the same steps.
 //!
 //! The new member's files are written to `member.new` in its data directory and renamed to `member` once they are
 //! complete, so an interrupted conversion is simply started again. The data of the etcd is only read.

@@ -1,6 +1,6 @@
 //! The state of a member that passes requests on to an etcd, its **upstream**, during a live migration.
 //!
-//! `migration` drives the migration and sets the upstream. `grpc/dispatch/migration.rs` routes the requests. Both go by the
+//! `live` drives the migration and sets the upstream. `api/grpc/dispatch/migration.rs` routes the requests. Both go by the
 //! replicated [`Phase`], so all members agree on which side accepts writes.
 
 mod accounts;

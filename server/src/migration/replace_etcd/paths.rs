@@ -5,12 +5,12 @@ use std::path::Path;
 
 use kvorum_disk::{Disk, RealDisk};
 
+use super::Failure;
 use super::certificates::{HIDDEN_DIRS, passes_test};
 use super::etcd_service::EtcdService;
 use super::plan::Plan;
 use super::settings_file;
 use super::systemctl::{Account, KVORUM, Unit};
-use crate::cli::process::Failure;
 use crate::config::MemberConfig;
 use crate::storage::dirs::Dirs;
 use crate::storage::leftovers;

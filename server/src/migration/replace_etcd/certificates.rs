@@ -8,8 +8,8 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use super::Failure;
 use super::systemctl::{Account, output};
-use crate::cli::process::Failure;
 use crate::storage::mounts::is_purged_with_etcd;
 
 /// The directories that the sandbox of `kvorum.service` hides.

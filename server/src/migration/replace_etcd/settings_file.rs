@@ -11,8 +11,8 @@ use std::path::Path;
 use kvorum_client::secrets::REDACTED;
 use kvorum_disk::{RealDisk, write_atomically};
 
+use super::Failure;
 use super::systemctl::{KVORUM, Unit};
-use crate::cli::process::Failure;
 use crate::config::MemberConfig;
 
 pub(super) const PATH: &str = "/etc/default/kvorum";

@@ -12,8 +12,8 @@ use std::path::{Path, PathBuf};
 use kvorum_disk::{Disk, RealDisk, write_atomically};
 use kvorum_types::ClusterId;
 
+use super::Failure;
 use super::systemctl::{self, UNITS_DIR, Unit};
-use crate::cli::process::Failure;
 
 const FILE: &str = "replaced-by-kvorum.conf";
 const FORMAT_VERSION: &str = "1";
