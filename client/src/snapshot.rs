@@ -239,7 +239,7 @@ impl Snapshot {
             return Ok(());
         };
         let arrived = match arrived {
-            Some(SnapshotFormat::Kvorum) => "kvorum's format: the server is kvorum 0.1.0",
+            Some(SnapshotFormat::Kvorum) => "kvorum's format: the server is a kvorum before 0.5.0",
             Some(SnapshotFormat::Etcd) => "etcd's format: the server is an etcd",
             None => "an unknown format: the server is neither kvorum nor etcd",
         };

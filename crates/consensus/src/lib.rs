@@ -181,9 +181,9 @@ pub use self::compat::{
 pub use self::environment::{
     Autopilot, Channel, Clock, DEFAULT_LEADER_PRIORITY, Decision, Direction, Environment,
     EraseError, FatalError, InitialMember, LeaseError, Limits, MESSAGE_BYTES_MAX, MemberSetup,
-    Notifier, Observation, OtherCluster, OtherRun, PipeRx, PipeTx, ProposeError, ReadBarrierError,
-    Removed, RepeatLimit, Runtime, Settings, SnapshotSaved, StartError, Step, TokioRuntime,
-    TransferError, Transport, WallClock, WitnessSettings, Worker, Workers,
+    Notifier, Observation, OtherCluster, PipeRx, PipeTx, ProposeError, ReadBarrierError, Removed,
+    RepeatLimit, Runtime, Settings, SnapshotSaved, StartError, Step, TokioRuntime, TransferError,
+    Transport, WallClock, WitnessSettings, Worker, Workers,
 };
 pub use self::health::{ClusterClock, ClusterTime};
 pub use self::leases::TimeToLive;

@@ -1,13 +1,13 @@
-//! Cluster versions: the commands and peer messages that each release of kvorum supports.
+//! Cluster versions: the commands that each release of kvorum supports.
 //!
 //! A cluster is upgraded one member at a time, so members of two releases work together for a while. A **cluster version**
-//! is a set of commands and messages. Each member announces the newest one that it supports.
+//! is a set of commands. Each member announces the newest one that it supports.
 //!
 //! | cluster version | first release | adds |
 //! |---|---|---|
 //! | 0 | 0.1.0 | everything up to the command DOWNGRADE |
 //! | 1 | 0.2.0 | the commands RAISE_LEVEL and AUTH, the cluster version in the metadata, users and roles, transactions nested deeper than 48 |
-//! | 2 | 0.3.0 | the commands MEMBER_OBSERVE and QUOTA; the peer messages of reversed connections, repairs, joins and reports, and records of first starts |
+//! | 2 | 0.3.0 | the commands MEMBER_OBSERVE and QUOTA |
 //! | 3 | 0.4.0 | a witness in the Raft configuration |
 //! | 4 | 0.5.0 | privileges of roles |
 //! | 5 | 0.6.0 | a stricter check of senders when a command is applied: of changes of members, and of ended accounts |
@@ -16,20 +16,22 @@
 //! RAISE_LEVEL, which is proposed when a newer command is first needed and every member has announced support for it.
 //! Until then no such command is proposed. At cluster version 0, release 0.1.0 can read the log, the store and the checkpoints.
 //!
-//! A new command or message gets the newest cluster version here; the first one after a release starts a new one. The
+//! A new command gets the newest cluster version here; the first one after a release starts a new one. The
 //! compiler asks for the cluster version of each new kind.
 
 use bytes::Bytes;
 use kvorum_auth::AuthState;
 use kvorum_proto::entry::auth_change::Change;
 use kvorum_proto::entry::{AuthChange, CommandKind};
-use kvorum_proto::peer::message::Body;
 use kvorum_proto::wire::TxnRequest;
 use kvorum_proto::wire::request_op::Request;
 use prost::Message;
 
 /// The newest cluster version that this release supports.
 pub const CLUSTER_VERSION_MAX: u32 = 5;
+
+/// The cluster version that every peer has to support: that of release 0.5.0. A member refuses older peers.
+pub const PEER_VERSION_MIN: u32 = 4;
 
 /// The cluster version that first supports a witness.
 pub const WITNESS_VERSION: u32 = 3;
@@ -120,45 +122,4 @@ pub fn nesting(request: &TxnRequest) -> usize {
         }
     }
     deepest
-}
-
-/// The cluster version that first supports a peer message. A member that does not know a message closes the connection.
-pub fn of_message(body: &Body) -> u32 {
-    match body {
-        Body::VoteRequest(_)
-        | Body::VoteReply(_)
-        | Body::AppendRequest(_)
-        | Body::AppendReply(_)
-        | Body::TransferRequest(_)
-        | Body::TransferReply(_)
-        | Body::SnapshotHeader(_)
-        | Body::SnapshotChunk(_)
-        | Body::SnapshotAck(_)
-        | Body::ForwardRequest(_)
-        | Body::ForwardReply(_)
-        | Body::ReadIndexRequest(_)
-        | Body::ReadIndexReply(_)
-        | Body::ProbeRequest(_)
-        | Body::ProbeReply(_)
-        | Body::SnapshotRequest(_)
-        | Body::LeaseRequest(_)
-        | Body::LeaseReply(_)
-        | Body::DiscoverRequest(_)
-        | Body::DiscoverReply(_)
-        | Body::AdminRequest(_)
-        | Body::AdminReply(_)
-        | Body::HashRequest(_)
-        | Body::HashReply(_) => 0,
-        Body::ReverseOffer(_)
-        | Body::ReverseOpen(_)
-        | Body::RecordsRequest(_)
-        | Body::RecordsReply(_)
-        | Body::JoinChallenge(_)
-        | Body::JoinRequest(_)
-        | Body::JoinReply(_)
-        | Body::ReportRequest(_)
-        | Body::Report(_) => 2,
-        // Negotiated for each connection.
-        Body::Notice(_) => 0,
-    }
 }

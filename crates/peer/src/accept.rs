@@ -136,16 +136,24 @@ fn log_refusal(warnings: &RepeatLimit, from: &str, error: &HandshakeError) {
         return;
     }
     let Some(suppressed) = warnings.pass(&error.to_string()) else { return };
-    if let HandshakeError::Refused { refusal: Refusal::WrongCluster, .. } = error {
-        warn!(
+    match error {
+        HandshakeError::Refused { refusal: Refusal::WrongCluster, .. } => warn!(
             from,
             %error,
             suppressed,
             "peer connection refused: the caller belongs to another cluster; if it is a new member of this one, its \
              own log says what to do"
-        );
-    } else {
-        warn!(from, %error, suppressed, "peer connection refused; check the URLs, cluster and id of the caller");
+        ),
+        HandshakeError::Refused { refusal: Refusal::ProtocolVersion, .. } => warn!(
+            from,
+            %error,
+            suppressed,
+            "peer connection refused: the caller runs an unsupported release; if that is before 0.5.0, upgrade all \
+             members to 0.5.0 first; see docs/operate/upgrades.md"
+        ),
+        _ => {
+            warn!(from, %error, suppressed, "peer connection refused; check the URLs, cluster and id of the caller")
+        }
     }
 }
 

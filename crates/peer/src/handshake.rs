@@ -15,13 +15,14 @@
 //! Both sides check that they belong to the same cluster, and that the callee is the member the caller expected, so that
 //! two clusters with mixed-up addresses never exchange a message. A refusal gives its reason and closes the connection.
 //!
-//! The member decides whether it talks to the caller's process and history, by the session handshake in the first message. Here only
-//! removed callers that send none are refused: older versions, and those that ask for a hash.
+//! The member decides whether it talks to the caller's process and history, by the session handshake in the first message. A caller that
+//! asks for a hash sends none, so it is refused here if it was removed. On any other channel, a caller that announces no session
+//! handshake runs a release before 0.5.0, and is refused.
 
 use std::io;
 
 use bytes::Bytes;
-use kvorum_consensus::{Channel, OtherCluster, OtherRun, Removed};
+use kvorum_consensus::{Channel, OtherCluster, Removed};
 use kvorum_proto::peer;
 use kvorum_types::{ClusterId, Incarnation, MemberId};
 use prost::Message;
@@ -106,11 +107,8 @@ impl From<HandshakeError> for io::Error {
             HandshakeError::Closed => io::ErrorKind::ConnectionReset,
             HandshakeError::TimedOut => io::ErrorKind::TimedOut,
             HandshakeError::RefusedBy { refusal: peer::Refusal::Removed, .. } => {
-                // The caller stops itself on this error, so it needs a typed error and not only a text.
+                // The caller tries no other address after this error, so it needs a typed error and not only a text.
                 return io::Error::new(io::ErrorKind::ConnectionRefused, Removed);
-            }
-            HandshakeError::RefusedBy { refusal: peer::Refusal::OldIncarnation, .. } => {
-                return io::Error::new(io::ErrorKind::ConnectionRefused, OtherRun);
             }
             HandshakeError::RefusedBy { refusal: peer::Refusal::WrongCluster, .. } => {
                 return io::Error::new(
@@ -156,15 +154,7 @@ pub(crate) async fn call<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
         lane: channel.to_wire().into(),
         greets: channel != Channel::Hash,
     };
-    let reply = match exchange(handshake, reader, writer).await {
-        // A version before 0.4.0 answers so when a copy of its disk calls it.
-        Err(HandshakeError::RefusedBy { by, refusal: peer::Refusal::WrongMember })
-            if by == to && to == local.member =>
-        {
-            return Err(HandshakeError::RefusedBy { by, refusal: peer::Refusal::OldIncarnation });
-        }
-        reply => reply?,
-    };
+    let reply = exchange(handshake, reader, writer).await?;
     let found = MemberId(reply.member_id);
     let found_cluster = ClusterId(reply.cluster_id);
     if found != to || found_cluster != local.cluster {
@@ -274,15 +264,19 @@ fn check(
     if handshake.cluster_id != local.cluster.0 {
         return Err(peer::Refusal::WrongCluster);
     }
-    // A caller with this member's own id is a second process with the same identity. A session handshake tells it so.
-    if handshake.to != local.member.0 || (handshake.from == local.member.0 && !handshake.greets) {
+    if handshake.to != local.member.0 {
         return Err(peer::Refusal::WrongMember);
     }
     let member = MemberId(handshake.from);
-    if !handshake.greets && is_removed(member) {
-        return Err(peer::Refusal::Removed);
-    }
     let channel = Channel::from_wire(handshake.lane()).ok_or(peer::Refusal::UnknownLane)?;
+    match channel {
+        // A caller with this member's own id is a second process with the same identity.
+        Channel::Hash if member == local.member => return Err(peer::Refusal::WrongMember),
+        Channel::Hash if is_removed(member) => return Err(peer::Refusal::Removed),
+        Channel::Hash => {}
+        _ if !handshake.greets => return Err(peer::Refusal::ProtocolVersion),
+        _ => {}
+    }
     Ok(Caller::Member { member, channel })
 }
 
@@ -365,11 +359,30 @@ mod tests {
         }
     }
 
-    /// Without a session handshake, the callee answers as a version before 0.4.0 does.
     #[tokio::test]
-    async fn a_member_that_calls_an_older_run_of_itself_gets_a_typed_error() {
-        let (called, _) = meet(CALLEE, CALLEE.member, Channel::Hash, true).await;
-        assert!(OtherRun::is_in(&called.unwrap_err().into()));
+    async fn a_second_process_of_the_callee_gets_no_hash() {
+        let ends = meet(CALLEE, CALLEE.member, Channel::Hash, true).await;
+        assert_eq!(refusal(ends), peer::Refusal::WrongMember);
+    }
+
+    #[test]
+    fn a_caller_that_announces_no_session_handshake_is_too_old() {
+        for channel in [Channel::Append, Channel::Control, Channel::Forward, Channel::Snapshot] {
+            let checked = |greets| {
+                let handshake = peer::Handshake {
+                    protocol_version: PROTOCOL_VERSION,
+                    cluster_id: CALLER.cluster.0,
+                    from: CALLER.member.0,
+                    to: CALLEE.member.0,
+                    incarnation: CALLER.incarnation.0,
+                    lane: channel.to_wire().into(),
+                    greets,
+                };
+                check(CALLEE, is_removed, &handshake)
+            };
+            assert_eq!(checked(false), Err(peer::Refusal::ProtocolVersion));
+            assert_eq!(checked(true), Ok(Caller::Member { member: CALLER.member, channel }));
+        }
     }
 
     #[tokio::test]

@@ -32,7 +32,7 @@ const REPORT_TIME_MAX: Duration = Duration::from_secs(2);
 const CHECKED_REPORT_TIME_MAX: Duration =
     PROGRESS_CHECK_TIME_MAX.saturating_mul(2).saturating_add(Duration::from_secs(1));
 
-/// Asks a member for a report. One before version 0.3.0 closes the connection.
+/// Asks a member for a report.
 pub async fn ask_report(
     transport: &PeerTransport,
     member: &Member,

@@ -23,8 +23,6 @@ use prost::Message as _;
 
 use crate::pipe::{self, invalid, send};
 
-const TOO_OLD: &str = "it does not answer a join: is it older than 0.3.0?";
-
 const NONCE_BYTES: usize = 32;
 
 /// The largest request that is read: a name and some URLs.
@@ -79,8 +77,7 @@ pub(crate) async fn ask(
     joining_member: &Newcomer,
 ) -> io::Result<JoinReply> {
     send(tx, 1, Body::JoinChallenge(JoinChallenge::default())).await?;
-    let too_old = |_| io::Error::new(io::ErrorKind::Unsupported, TOO_OLD);
-    let Body::JoinChallenge(challenge) = receive(rx).await.map_err(too_old)? else {
+    let Body::JoinChallenge(challenge) = receive(rx).await? else {
         return Err(unexpected());
     };
     send(tx, 1, Body::JoinRequest(credentials.request(&challenge.nonce, joining_member))).await?;

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use kvorum_consensus::{Channel, OtherRun, Removed, TlsMode, Transport};
+use kvorum_consensus::{Channel, Removed, TlsMode, Transport};
 use kvorum_pool::BufferPool;
 use kvorum_proto::peer::join_reply::Outcome;
 use kvorum_proto::peer::{DiscoverReply, JoinReply, Newcomer, Refusal};
@@ -197,9 +197,8 @@ impl Transport for PeerTransport {
         }
         let attempts = peer_urls.iter().map(|url| self.connect_at(local, to, url, channel));
         let attempts: Vec<_> = attempts.collect();
-        // A peer that reports this member as removed or replaced ends all attempts: other addresses would say the same.
-        let is_over = |error: &io::Error| Removed::is_in(error) || OtherRun::is_in(error);
-        let connected = first_success(attempts, is_over).await;
+        // A peer that reports this member as removed ends all attempts: other addresses would say the same.
+        let connected = first_success(attempts, Removed::is_in).await;
         connected.inspect_err(|_| self.traffic.of(to).sends_failed.increment())
     }
 

@@ -20,7 +20,7 @@ const UPLOADER_ELECTIONS_MAX: u32 = 10;
 pub(crate) enum LocationError {
     #[error("this member has no backup location: start all members with --backup-url")]
     NoLocation,
-    #[error("no backup was made: the leader, {0}, has no --backup-url, or runs kvorum 0.3.0")]
+    #[error("no backup was made: the leader, {0}, has no --backup-url")]
     LeaderCannot(String),
     #[error("no backup was made: no leader answers")]
     NoUploader,

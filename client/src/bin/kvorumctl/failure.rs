@@ -65,7 +65,7 @@ impl Failure {
     pub fn of_own_call(error: Error) -> Failure {
         match error {
             Error::Status(status) if status.message().starts_with("unknown service") => {
-                Failure::new(ERROR, "the server is an etcd, or a kvorum before 0.3.0")
+                Failure::new(ERROR, "the server is an etcd, or a kvorum before 0.5.0")
             }
             other => other.into(),
         }

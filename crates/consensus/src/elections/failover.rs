@@ -5,7 +5,7 @@
 //! candidate bypasses the voters' promise to the old leader, so one member alone must never cause it. Raft's safety does not
 //! depend on any of this, and reads do not rest on the promise.
 //!
-//! If it fails, or with voters of older versions, Raft's own timeout starts an election half an election timeout
+//! If it fails, Raft's own timeout starts an election half an election timeout
 //! later at the earliest. That timeout cannot be shortened: it is also the time after which a leader without
 //! acknowledgements stops its heartbeats.
 

@@ -34,7 +34,7 @@ pub use self::settings::{
 };
 pub(crate) use self::stop::Stop;
 pub use self::transport::{
-    Channel, MESSAGE_BYTES_MAX, OtherCluster, OtherRun, PipeRx, PipeTx, Removed, Transport,
+    Channel, MESSAGE_BYTES_MAX, OtherCluster, PipeRx, PipeTx, Removed, Transport,
 };
 pub(crate) use self::watchdog::{CHECKPOINT_WORKER, LOG_WRITER, OnHang, Watchdog};
 pub use self::worker::{Notifier, Step, Worker, Workers};

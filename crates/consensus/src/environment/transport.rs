@@ -57,19 +57,6 @@ impl Channel {
     }
 }
 
-/// The cause inside a transport's error if a version before 0.4.0 refuses the handshake for another run of this member:
-/// the callee has seen one, or is one.
-#[derive(Clone, Copy, Debug, thiserror::Error)]
-#[error("the peer knows another run of this member")]
-pub struct OtherRun;
-
-impl OtherRun {
-    /// True if this is the cause of a transport's error.
-    pub fn is_in(error: &io::Error) -> bool {
-        error.get_ref().is_some_and(|inner| inner.is::<OtherRun>())
-    }
-}
-
 /// The error inside a transport's `io::Error` when a peer refuses this member because it was removed from the cluster.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error("the member has been permanently removed from the cluster")]

@@ -55,7 +55,7 @@ impl Candidacies {
         self.reported.lock().insert(id, Candidacy::from_wire(reported));
     }
 
-    /// The candidacy of another member. One of an older version reports none, and has the defaults.
+    /// The candidacy of another member. It has the defaults until that member answers a probe.
     pub(crate) fn of(&self, id: MemberId) -> Candidacy {
         let unknown = Candidacy { priority: DEFAULT_LEADER_PRIORITY, ..Candidacy::default() };
         self.reported.lock().get(&id).copied().unwrap_or(unknown)

@@ -54,7 +54,7 @@ impl Clocks {
         self.own.get().map(WallClock::unix_seconds)
     }
 
-    /// Records a peer's time. Older versions report 0.
+    /// Records a peer's time. A peer without a wall clock reports 0.
     pub(super) fn record(&self, id: MemberId, unix_seconds: u64, now: Duration) {
         if unix_seconds != 0 {
             self.reports.lock().insert(id, Report { unix_seconds, at: now });
@@ -136,7 +136,7 @@ mod tests {
     #[test]
     fn a_clock_needs_a_majority_of_the_known_ones_within_a_minute() {
         assert_eq!(skew_among(&[]), None);
-        assert_eq!(skew_among(&[0, 0]), None, "older versions do not count");
+        assert_eq!(skew_among(&[0, 0]), None, "peers without a clock do not count");
         assert_eq!(skew_among(&[NOW + 60, 7]), None);
         assert_eq!(skew_among(&[NOW + 61, 7]), Some(-61));
         assert_eq!(skew_among(&[NOW - 90]), Some(90), "of two, either may be wrong");

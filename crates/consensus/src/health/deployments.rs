@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use super::Health;
 use crate::environment::Environment;
 
-/// One member's report. That of an older version has the defaults.
+/// One member's report.
 #[derive(Clone, Default)]
 pub(crate) struct Deployment {
     pub(crate) placement: Placement,

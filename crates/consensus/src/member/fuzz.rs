@@ -20,6 +20,7 @@ use bytes::Bytes;
 use futures_util::stream::{self, StreamExt};
 use kvorum_disk::FaultyDisk;
 use kvorum_machine::Checkpoints;
+use kvorum_machine::cluster_version::CLUSTER_VERSION_MAX;
 use kvorum_proto::peer;
 use kvorum_proto::peer::append_reply::Outcome;
 use kvorum_proto::peer::message::Body;
@@ -29,6 +30,7 @@ use openraft::network::{NetStreamAppend, NetTransferLeader, NetVote, RPCOption};
 use openraft::raft::{
     AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderRequest, VoteRequest,
 };
+use prost::Message as _;
 use tokio::sync::Semaphore;
 
 use crate::environment::{
@@ -256,9 +258,21 @@ impl Transport for Script {
         let asked = Arc::new(Semaphore::new(0));
         // An empty append opens the connection for the others.
         let question_count = if channel == Channel::Append { 1 + APPENDS as u32 } else { 1 };
-        let answers = self.0.clone().into_iter();
+        let answers = [&[opening(channel)], &self.0[..]].concat().into_iter();
         Ok((Asking(asked.clone()), Answering { asked, question_count, answers }))
     }
+}
+
+/// The first message of a peer: its handshake, and a reply that no request waits for.
+fn opening(channel: Channel) -> Bytes {
+    let greeting = Some(peer::Greeting { run_id: 2, ..peer::Greeting::default() });
+    let reply = match channel {
+        Channel::Append => Body::AppendReply(peer::AppendReply::default()),
+        _ => {
+            Body::ProbeReply(peer::ProbeReply { level: CLUSTER_VERSION_MAX, ..Default::default() })
+        }
+    };
+    [&peer::Envelope { greeting }.encode_to_vec()[..], &codec::encode(0, reply)[..]].concat().into()
 }
 
 impl PipeTx for Asking {

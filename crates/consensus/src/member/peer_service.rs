@@ -52,28 +52,24 @@ impl<E: Environment> PeerService<E> {
         rx: <E::Transport as Transport>::Rx,
     ) {
         let (tx, mut rx) = self.peers.dialer.accepted(from, channel, (tx, rx));
-        match self.raft.or_stopped(self.check_caller(channel, from, &mut rx)).await {
+        match self.raft.or_stopped(self.check_caller(from, &mut rx)).await {
             None | Some(Accepted::Closed) => {}
             Some(Accepted::Refused(refusal)) => {
                 let refusing = Box::pin(tx.refuse(refusal, rx));
                 drop(E::timeout(self.raft.election_timeout(), refusing).await);
             }
-            Some(Accepted::Yes { .. }) => self.serve(channel, from, tx, rx).await,
+            Some(Accepted::Yes) => self.serve(channel, from, tx, rx).await,
         }
     }
 
-    async fn check_caller(&self, channel: Channel, from: MemberId, rx: &mut Rx<E>) -> Accepted {
+    async fn check_caller(&self, from: MemberId, rx: &mut Rx<E>) -> Accepted {
         // A member that has started at other URLs asks whether it still runs at the old ones.
         if self.raft.is_me(from) {
             return Accepted::Refused(Refusal::Duplicate);
         }
         match rx.accept().await {
             Accepted::Refused(Refusal::Split) if self.stops_as_wiped(from) => Accepted::Closed,
-            // A member that has lost its state asks for a snapshot without a handshake, and has to learn of its removal too.
-            Accepted::Yes { has_sent_handshake }
-                if (has_sent_handshake || channel == Channel::Snapshot)
-                    && self.raft.has_removed(from) =>
-            {
+            Accepted::Yes if self.raft.has_removed(from) => {
                 Accepted::Refused(self.raft.removal_of(from))
             }
             accepted => accepted,

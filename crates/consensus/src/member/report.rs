@@ -36,9 +36,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The most leases that a report names.
 const NAMED_LEASES_MAX: usize = 5;
 
-/// The first cluster version whose members send reports.
-const REPORT_VERSION: u32 = 2;
-
 /// The indexes of a member's log at one moment.
 #[derive(Clone, Copy)]
 struct Indexes {
@@ -181,7 +178,6 @@ impl<E: Environment> Member<E> {
             peer_urls: member.peer_urls,
             client_urls: member.client_urls,
             is_learner: member.is_learner,
-            predates_reports: self.inner.raft.peers.versions.is_below(member.id, REPORT_VERSION),
             report,
         });
         let corrupt = alarms.iter().filter(|alarm| alarm.kind == AlarmKind::Corrupt);

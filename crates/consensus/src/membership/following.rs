@@ -16,10 +16,6 @@ use crate::peers::messages;
 /// The interval for checking whether the configuration has followed.
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(5);
 
-/// The first cluster version whose leaders give due votes.
-const DUE_VOTES_VERSION: u32 = 2;
-const _: () = assert!(DUE_VOTES_VERSION <= kvorum_machine::cluster_version::CLUSTER_VERSION_MAX);
-
 impl<E: Environment> Changes<E> {
     /// Waits until the configuration has followed a change that this member has applied, at `position` or before.
     pub(super) async fn wait_until_followed(
@@ -68,16 +64,13 @@ impl<E: Environment> Changes<E> {
         }
     }
 
-    /// True if a vote is due, unless it cannot come: under an older leader, or after changes that the strict rules refuse.
+    /// True if a vote is due, unless it cannot come after changes that the strict rules refuse.
     fn is_vote_awaited(&self, diff: &ConfigDiff, is_strict: bool) -> bool {
-        let leader = self.raft.voted_leader();
-        let is_leader_older =
-            leader.is_some_and(|it| self.raft.peers.versions.is_below(it.id, DUE_VOTES_VERSION));
         let is_beyond_rules = || {
             let reachable = self.health.reachable();
             let responds = |id| id == diff.me || reachable.contains(&MemberId(id));
             !is_strict && diff.waiting_voters().count() > 1 && !diff.can_gain(responds)
         };
-        diff.is_vote_due() && !is_leader_older && !is_beyond_rules()
+        diff.is_vote_due() && !is_beyond_rules()
     }
 }

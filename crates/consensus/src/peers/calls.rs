@@ -159,9 +159,6 @@ impl<T: Transport> Calls<T> {
         body: Body,
         unsent: Option<oneshot::Sender<()>>,
     ) -> Result<Reply, CallError> {
-        if !self.target.dialer.versions.understands(self.target.to, &body) {
-            return Err(not_sent(io::ErrorKind::Unsupported));
-        }
         let (reply, replied) = oneshot::channel();
         let queued = self.queue::<R>().send(Request { body, reply, unsent }).await;
         queued.map_err(|_| not_sent(io::ErrorKind::ConnectionReset))?;

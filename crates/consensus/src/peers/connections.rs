@@ -68,7 +68,7 @@ pub(crate) struct Peers<T: Transport> {
     /// The peers that refuse this member.
     pub(crate) refusals: Arc<Refusals>,
     /// The cluster version that each peer understands.
-    pub(crate) versions: Arc<Versions>,
+    pub(crate) versions: Versions,
     /// Limits the member's repeated warnings.
     pub(crate) warnings: Arc<RepeatLimit>,
     known: Mutex<BTreeMap<MemberId, Arc<Peer<T>>>>,
@@ -86,7 +86,7 @@ impl<T: Transport> Peers<T> {
         Peers {
             refusals: dialer.handshaker.refusals.clone(),
             warnings: dialer.handshaker.warnings.clone(),
-            versions: dialer.versions.clone(),
+            versions: Versions::default(),
             dialer,
             addresses,
             known: Mutex::default(),

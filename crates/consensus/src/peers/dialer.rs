@@ -41,8 +41,7 @@ use super::handshake::{self, Handshaker};
 use super::messages::codec;
 use super::pipe::{self, Pipe};
 use super::runs::OpenedBy;
-use super::versions::Versions;
-use crate::environment::{Channel, OtherRun, PipeRx, PipeTx, Runtime, Transport};
+use crate::environment::{Channel, PipeRx, PipeTx, Runtime, Transport};
 
 /// A direct connection has a head start of `1 / HEAD_START_DIVISOR` of an election timeout.
 const HEAD_START_DIVISOR: u32 = 4;
@@ -56,7 +55,6 @@ pub(crate) struct Dialer<T: Transport> {
     transport: Arc<T>,
     addresses: Arc<Addresses>,
     pub(super) handshaker: Arc<Handshaker>,
-    pub(super) versions: Arc<Versions>,
     /// True while this member calls no peer, because it may be a copy of a running one, or is being forced.
     is_quiet: AtomicBool,
     /// The time limit for one round trip.
@@ -85,7 +83,6 @@ impl<T: Transport> Dialer<T> {
             transport,
             addresses,
             handshaker: Arc::new(handshaker),
-            versions: Arc::default(),
             is_quiet: AtomicBool::new(false),
             timeout,
             offers: Mutex::default(),
@@ -129,10 +126,8 @@ impl<T: Transport> Dialer<T> {
 
     /// True if another process with this member's id, `me`, answers at one of `urls`.
     pub(crate) async fn finds_other_run<R: Runtime>(&self, me: MemberId, urls: &[String]) -> bool {
-        match self.ask_once::<R>(me, urls, &[self.handshaker.encode(None)]).await {
-            Ok(reply) => reply.is_some_and(|reply| reply.run_id != self.handshaker.run_id),
-            Err(error) => OtherRun::is_in(&error),
-        }
+        let reply = self.ask_once::<R>(me, urls, &[self.handshaker.encode(None)]).await;
+        matches!(reply, Ok(Some(reply)) if reply.run_id != self.handshaker.run_id)
     }
 
     /// Sends one message on a connection of its own, and returns the handshake of the reply.

@@ -2,15 +2,17 @@
 //!
 //! This session handshake (`Greeting` in the protocol) follows the transport's own, which has checked the ids of the cluster and the
 //! members. It is a prefix of the first message in each direction, and of the first one after each new leadership. So it costs
-//! no round trip, and versions before 0.4.0 skip it as an unknown field. They send none, and are not checked.
+//! no round trip. Only a member that has lost its state sends none, when it asks for a snapshot: it has no run yet.
 //!
 //! | the other end | this member |
 //! |---|---|
 //! | is a second process of a peer that is in touch (`runs`) | refuses it, and records nothing |
 //! | has a history that has diverged from this member's: a split brain (`history`) | refuses it |
 //! | was removed | tells it so, and whether that was by force |
+//! | runs a release before 0.5.0 | closes the connection, and logs the upgrade step |
 //!
-//! A refusal is a handshake without a message, and closes the connection.
+//! A refusal is a handshake without a message, and closes the connection. A release that is too old would not understand one.
+//! Such a release sends no handshake, or announces a cluster version below `PEER_VERSION_MIN` in its first probe.
 
 use std::io;
 use std::sync::Arc;
@@ -26,7 +28,7 @@ use prost::Message;
 use super::history::{History, OwnHistory};
 use super::refusals::{Refusal, Refusals};
 use super::runs::{OpenedBy, Run, Runs};
-use crate::environment::{Clock, OtherCluster, OtherRun, Removed, RepeatLimit};
+use crate::environment::{Clock, OtherCluster, RepeatLimit};
 
 /// The first bytes of a message with a handshake: the key of the field `Envelope.greeting`.
 const KEY: [u8; 2] = [0xa2, 0x06];
@@ -136,14 +138,21 @@ impl Handshaker {
         }
     }
 
-    /// Records a refusal in the transport's handshake, as versions before 0.4.0 and other clusters make it.
+    /// Records that the transport's handshake has reached a member of another cluster.
     pub(super) fn record_connect_error(&self, by: MemberId, error: &io::Error) {
-        if Removed::is_in(error) {
-            self.refusals.record_removal(by);
-        } else if OtherRun::is_in(error) {
-            self.refusals.record(by, Refusal::Duplicate, self.clock.now());
-        } else if OtherCluster::is_in(error) {
+        if OtherCluster::is_in(error) {
             self.refusals.record(by, Refusal::OtherCluster, self.clock.now());
+        }
+    }
+
+    pub(super) fn log_too_old(&self, peer: MemberId) {
+        if let Some(suppressed) = self.warnings.pass(&format!("old release of {peer}")) {
+            tracing::warn!(
+                %peer,
+                suppressed,
+                "refusing a member that runs a release before 0.5.0: upgrade all members to 0.5.0 first; see \
+                 docs/operate/upgrades.md"
+            );
         }
     }
 

@@ -184,7 +184,7 @@ mod tests {
             ("behind", history((1, 19), &[(1, 1, 11)]), false),
             ("ahead", history((5, 50), &[(3, 20, 33), (5, 31, 55)]), false),
             ("a leader that lost", history((1, 19), &[(1, 1, 11), (2, 20, 22)]), false),
-            ("an older version", history((3, 25), &[]), false),
+            ("no leadership is known", history((3, 25), &[]), false),
             ("an id that was not retained", history((3, 25), &[(1, 1, 11), (3, 20, 0)]), false),
             ("far ahead", history((90, 900), &[(90, 800, 9)]), false),
             ("a term again", history((3, 30), &[(1, 1, 11), (3, 20, 34)]), true),

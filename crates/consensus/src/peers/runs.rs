@@ -5,7 +5,7 @@
 //! run is unresponsive, any other replaces it, and the old connections are closed. No run's number says anything about its data.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use kvorum_types::MemberId;
@@ -27,6 +27,8 @@ pub(crate) enum OpenedBy {
 pub(super) struct Run {
     id: u64,
     contact: Mutex<Contact>,
+    /// The newest cluster version that it supports. Unset until its first probe, or its first reply to one.
+    pub(super) cluster_version: OnceLock<u32>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -103,7 +105,11 @@ impl Runs {
             Some(run) if run.id == run_id => run,
             replaced => {
                 replaced.inspect(|run| run.contact.lock().is_replaced = true);
-                Arc::new(Run { id: run_id, contact: Mutex::default() })
+                Arc::new(Run {
+                    id: run_id,
+                    contact: Mutex::default(),
+                    cluster_version: OnceLock::new(),
+                })
             }
         };
         run.contact.lock().is_listed |= opened_by == OpenedBy::ThisMember;

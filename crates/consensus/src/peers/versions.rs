@@ -3,17 +3,15 @@
 //! [`kvorum_machine::cluster_version`] explains the term. Members probe each other every quarter of an election timeout
 //! (`health::peer_health`). Both the probe and its answer carry the newest cluster version that the sender understands.
 //!
-//! - **Commands** depend on the cluster version, which is replicated. The member that first needs a command of a higher
-//!   version proposes to raise it, if every member, voter or learner, has announced that version lately. Otherwise the
-//!   command is refused, and the error names the member. So an upgrade alone changes nothing that an older version
-//!   cannot read.
-//! - **Peer messages** depend on the cluster version of the peer that receives them.
+//! Commands depend on the cluster version, which is replicated. The member that first needs a command of a higher
+//! version proposes to raise it, if every member, voter or learner, has announced that version lately. Otherwise the
+//! command is refused, and the error names the member. So an upgrade alone changes nothing that the previous release
+//! cannot read.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kvorum_machine::{Member, cluster_version};
-use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
 use parking_lot::Mutex;
 
@@ -36,20 +34,6 @@ impl Versions {
     /// Records the cluster version that a member has announced.
     pub(crate) fn announce(&self, id: MemberId, version: u32, now: Duration) {
         self.announced.lock().insert(id, Announcement { version, at: now });
-    }
-
-    /// True if a peer understands a message. A peer closes the connection when it gets an unknown message.
-    pub(crate) fn understands(&self, peer: MemberId, body: &Body) -> bool {
-        self.is_at_least(peer, cluster_version::of_message(body))
-    }
-
-    /// True if a peer has announced a lower cluster version.
-    pub(crate) fn is_below(&self, peer: MemberId, version: u32) -> bool {
-        self.announced.lock().get(&peer).is_some_and(|last| last.version < version)
-    }
-
-    fn is_at_least(&self, peer: MemberId, version: u32) -> bool {
-        version == 0 || self.announced.lock().get(&peer).is_some_and(|last| last.version >= version)
     }
 
     /// Checks whether the cluster version can rise to `version`. The error names the first of the `others` that is too
@@ -113,17 +97,5 @@ mod tests {
         assert_eq!(check(11), "m2 is unresponsive", "what it said is too long ago");
         versions.announce(NEW, 0, seconds(12));
         assert_eq!(check(9), "m2 is too old", "an older version was started again");
-    }
-
-    #[test]
-    fn a_peer_gets_no_message_that_it_has_not_said_it_understands() {
-        let versions = Versions::default();
-        assert!(versions.is_at_least(OLD, 0), "every member knows the first messages");
-        assert!(!versions.is_at_least(OLD, 1));
-        versions.announce(OLD, 0, seconds(1));
-        versions.announce(NEW, 2, seconds(1));
-        assert!(!versions.is_at_least(OLD, 1));
-        assert!(versions.is_at_least(NEW, 1) && versions.is_at_least(NEW, 2));
-        assert!(!versions.is_at_least(NEW, 3));
     }
 }

@@ -281,7 +281,7 @@ impl<E: Environment> RaftMember<E> {
         let withdrawn = self.sync_reports.to_withdraw(by, self.log.committed());
         let question = Body::VoteRequest(peer::VoteRequest {
             vote: Some(peer::Vote { term, candidate, has_candidate: true, committed: false }),
-            // Members of version 0.1.0 take the request for a pre-vote: they reply with their vote and change nothing.
+            // Like a pre-vote, the request changes nothing on the peer.
             pre_vote: true,
             confirm_leader: true,
             withdrawn_report: withdrawn.map(|report| codec::position_to_wire(report.synced)),
@@ -346,7 +346,7 @@ struct Answer {
     by: MemberId,
     /// The term of the peer's newest vote.
     voted_term: u64,
-    /// The last entry that the peer has synced. None if it does not tell.
+    /// The last entry that the peer has synced. None for the witness.
     synced_index: Option<u64>,
 }
 

@@ -17,7 +17,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvorum_machine::cluster_version;
 use kvorum_mvcc::{MissingRecord, Read, ReadError, RepairStatus, StoreReader, View};
 use kvorum_proto::peer::message::Body;
 use kvorum_proto::peer::{self, RecordCopy, RecordsReply, RecordsRequest};
@@ -225,13 +224,9 @@ impl<E: Environment> Fetcher<E> {
         }
     }
 
-    /// Asks one peer. A peer that is too old to know the request counts as having no copy.
+    /// Asks one peer. None if it does not answer.
     async fn call(&self, id: MemberId, request: RecordsRequest) -> Option<RecordsReply> {
-        let absent = request.revisions.clone();
         let request = Body::RecordsRequest(request);
-        if self.raft.peers.versions.is_below(id, cluster_version::of_message(&request)) {
-            return Some(RecordsReply { copies: Vec::new(), absent });
-        }
         let calls = &self.raft.peers.get(id).repair;
         let calling = Box::pin(calls.call::<E::Runtime>(request));
         match E::timeout(self.raft.request_timeout(), calling).await {

@@ -322,7 +322,7 @@ mod tests {
         };
         assert_eq!(limit(&[1, 2, 3]), 20);
         assert_eq!(limit(&[1, 2]), 10);
-        assert_eq!(limit(&[1, 2, 4]), 30, "an older version reports no limit");
+        assert_eq!(limit(&[1, 2, 4]), 30, "a member has reported no limit");
         assert_eq!(limit(&[1]), u64::MAX);
     }
 }

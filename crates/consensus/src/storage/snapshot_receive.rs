@@ -205,7 +205,7 @@ pub(crate) fn whole_bytes(header: &peer::SnapshotHeader) -> u64 {
     needed_bytes(of_sender.min(disk_bytes_max(header.bytes)), 0, header.bytes)
 }
 
-/// The disk space that a snapshot takes. Versions before 0.3.0 do not tell it.
+/// The disk space that a snapshot takes. Its length stands in if the header has none.
 fn disk_bytes(header: &peer::SnapshotHeader) -> u64 {
     if header.disk_bytes == 0 { header.bytes } else { header.disk_bytes.min(header.bytes) }
 }

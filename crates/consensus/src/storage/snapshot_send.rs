@@ -27,8 +27,6 @@
 //! | transfer | bytes acknowledged | 30 KiB/s, over 30 s |
 //! | index | records indexed | 1,000 a second, over a minute |
 //! | switch | its end | 20,000 records a second, after a first minute |
-//!
-//! A receiver before version 0.5.0 reports no progress after the last chunk. It is waited for as long as it answers.
 
 use std::io;
 use std::sync::Arc;

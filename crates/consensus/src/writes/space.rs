@@ -91,8 +91,7 @@ impl<E: Environment> Writer<E> {
     }
 
     /// The positions of the commands in a follower's entry that are refused because no majority of the voters has space.
-    /// Followers check their clients' requests themselves, but only a leader counts voters that are unresponsive, and members of
-    /// version 0.1.0 do not know of full disks.
+    /// Followers check their clients' requests themselves, but only a leader counts voters that are unresponsive.
     pub(crate) fn refused_of(&self, entry: &Bytes) -> Vec<u32> {
         if self.refuses_data() { adding_commands(entry) } else { Vec::new() }
     }

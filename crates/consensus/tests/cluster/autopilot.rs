@@ -48,6 +48,7 @@ async fn ask_to_join_as(cluster: &Cluster, named: MemberId, is_observer: bool) {
         member_id: NEW.0,
         name: format!("m{named}"),
         peer_urls: vec![peer_url(NEW.0)],
+        knows_attempts: true,
         ..Newcomer::default()
     };
     let started = now();

@@ -142,23 +142,6 @@ fn the_last_acknowledgement_asks_an_older_sender_for_no_chunk() {
 }
 
 #[test]
-fn an_older_receiver_is_waited_for_as_long_as_it_answers() {
-    simulate(|| async {
-        let mut scene = Scene::new(Plan::small_log(3), 0).await;
-        scene.cluster.network.set_rewrite(|body| {
-            if let Body::SnapshotAck(ack) = body {
-                ack.progress = None;
-                ack.next_number = if ack.installed { 0 } else { ack.next_number };
-            }
-        });
-        let gate = scene.block_installation().await;
-        sleep(100 * SECOND).await;
-        gate.open();
-        assert_eq!(scene.finish().await, 1);
-    });
-}
-
-#[test]
 fn indexing_may_take_over_a_minute_while_it_advances() {
     simulate(|| async {
         let mut scene = Scene::new(small_segments(), 200).await;

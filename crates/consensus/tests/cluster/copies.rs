@@ -219,9 +219,9 @@ fn a_member_stops_and_keeps_its_data_when_a_quorum_has_gone_on_from_older_copies
     });
 }
 
-/// Versions before 0.4.0 send no handshake, so only the leader's entries can show the split.
+/// A handshake has only the last leaderships, and may miss a split. Then the leader's entries show it.
 #[test]
-fn a_leader_that_lacks_applied_entries_stops_the_member_without_a_handshake() {
+fn a_leader_that_lacks_applied_entries_stops_the_member_if_no_handshake_shows_it() {
     simulate(|| async {
         let (mut cluster, newer, disk) = revert_followers(Plan::members(3)).await;
         let term = {
@@ -235,7 +235,10 @@ fn a_leader_that_lacks_applied_entries_stops_the_member_without_a_handshake() {
             cluster.change_leader().await;
         }
         cluster.all_serve().await;
-        cluster.network.set_rewrite(|_| {});
+        cluster.network.set_handshake_rewrite(|mut handshake| {
+            handshake.history = None;
+            Some(handshake)
+        });
         stops_as_split(&mut cluster, newer, disk).await;
         cluster.stop().await;
     });

@@ -147,28 +147,3 @@ fn a_whole_snapshot_follows_an_unusable_increment() {
         cluster.stop().await;
     });
 }
-
-/// A released sender does not set the header's new fields, and a released receiver skips them. Either way the member of
-/// this version sees the same messages.
-#[test]
-fn a_whole_snapshot_is_sent_when_one_side_knows_no_increments() {
-    simulate(|| async {
-        let mut cluster = Cluster::start(Plan::small_log(3)).await;
-        let away = stop_follower(&mut cluster, 20, 100).await;
-        write_past_a_checkpoint(&cluster, "new").await;
-        let (header_count, asked_since) = (Arc::new(AtomicU64::new(0)), Arc::new(Mutex::new(0)));
-        let (counted, asked) = (header_count.clone(), asked_since.clone());
-        cluster.network.set_rewrite(move |body| match body {
-            Body::SnapshotHeader(header) => {
-                counted.fetch_add(1, Ordering::Relaxed);
-                (header.offers_increment, header.disk_bytes) = (false, 0);
-            }
-            Body::SnapshotAck(ack) => *asked.lock() += ack.since_revision,
-            _ => {}
-        });
-        let headers = catch_up(&mut cluster, &away).await;
-        assert_eq!(bases(&headers), [0]);
-        assert_eq!((header_count.load(Ordering::Relaxed), *asked_since.lock()), (1, 0));
-        cluster.stop().await;
-    });
-}

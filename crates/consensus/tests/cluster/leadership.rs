@@ -90,7 +90,6 @@ fn an_idle_leader_asks_for_confirmation_four_times_in_an_election_timeout() {
         let counted = questions.clone();
         cluster.network.observe(move |_, _, _, message| {
             if let Body::VoteRequest(request) = body_of(message) {
-                // A member of version 0.1.0 must take it for a pre-vote, which changes nothing.
                 assert!(request.confirm_leader && request.pre_vote);
                 assert_eq!(request.vote.map(|vote| vote.term), Some(term));
                 counted.fetch_add(1, Ordering::Relaxed);

@@ -27,6 +27,7 @@ mod lease_outages;
 mod leases;
 mod lost_state;
 mod members;
+mod old_peers;
 mod one_way;
 mod pipeline;
 mod power_loss;

@@ -227,40 +227,20 @@ fn reads_survive_the_loss_of_one_follower_while_the_other_is_behind() {
 }
 
 #[test]
-fn members_before_0_4_0_get_no_notices_and_no_reports() {
+fn a_follower_that_takes_no_uncommitted_entry_gets_a_committed_read_index() {
     simulate(|| async {
         let cluster = start(3).await;
-        let is_new = |body: &Body| is_report(body) || matches!(body, Body::Notice(_));
-        assert_ne!(count_during_puts(&cluster, is_new).await, 0);
-        cluster.network.set_rewrite(|body| {
-            if let Body::AppendReply(reply) = body {
-                reply.takes_notices = false;
-            }
-        });
-        // A downgrade closes the connections, and so does a new leader.
-        cluster.change_leader().await;
-        cluster.agree().await;
-        sleep(WHILE).await;
-        assert_eq!(count_during_puts(&cluster, is_new).await, 0);
-        cluster.stop().await;
-    });
-}
-
-#[test]
-fn a_member_before_0_4_0_gets_a_committed_read_index() {
-    simulate(|| async {
-        let cluster = start(3).await;
-        let [_, follower, old] = roles(&cluster).await;
+        let [_, follower, reader] = roles(&cluster).await;
         cluster.network.set_rewrite(|body| match body {
             Body::ReadIndexRequest(request) => request.takes_uncommitted = false,
             Body::ReadIndexReply(reply) => assert!(!reply.is_uncommitted),
             Body::VoteReply(reply) => reply.synced_index = None,
             _ => {}
         });
-        let syncs = Gate::before(&old.disk, is_log_sync);
+        let syncs = Gate::before(&reader.disk, is_log_sync);
         lose_acknowledgements(&cluster);
         follower.put("new", "value").await.expect("a put");
-        let read = begin_get(old, "new");
+        let read = begin_get(reader, "new");
         sleep(WHILE).await;
         assert!(!read.is_finished());
         cluster.network.clear_filter();

@@ -31,7 +31,7 @@ pub enum Reply {
         /// The reason, as `/readyz` has it.
         reason: String,
     },
-    /// The server gives no view: it is of version 0.3.0 or older, or an etcd. This is from its status.
+    /// The server gives no view: it is an etcd. This is from its status.
     Status {
         /// The id of its cluster.
         cluster_id: u64,

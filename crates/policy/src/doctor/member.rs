@@ -51,7 +51,7 @@ impl Member {
         self.listed.report.as_ref()
     }
 
-    /// Its state in Raft. Version 0.3.0 does not report that.
+    /// Its state in Raft. None without a report.
     pub fn raft(&self) -> Option<&RaftState> {
         self.report()?.raft.as_ref()
     }

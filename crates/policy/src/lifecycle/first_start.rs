@@ -20,9 +20,6 @@ use kvorum_types::MemberId;
 use super::action::{Action, Exit, Wait};
 use super::state::{Flags, State};
 
-/// The first cluster version whose members record starts.
-pub const RECORDING_VERSION: u32 = 2;
-
 /// The number of election timeouts after which a member with autopilot looks for its cluster again, because the members that
 /// it waits for may have been wiped.
 const AUTOPILOT_ELECTIONS_MAX: u32 = 10;
@@ -73,12 +70,7 @@ impl FirstStart {
         let is_initial = *state == State::Bootstrapping;
         let has_leader = self.replies.iter().any(|(_, reply)| reply.leads);
         let bootstraps = is_initial && !has_leader;
-        // Older versions record nothing. They know of a start once a leader has seen it, or the member list shows it.
-        let is_recorded = |reply: &ProbeReply| {
-            reply.is_start_recorded
-                || (reply.level < RECORDING_VERSION && (has_leader || is_initial))
-        };
-        if !self.is_quorum(is_initial, |reply| !self.is_recording || is_recorded(reply)) {
+        if !self.is_quorum(is_initial, |reply| !self.is_recording || reply.is_start_recorded) {
             return self.wait(flags);
         }
         match (self.is_recording, bootstraps) {
@@ -118,8 +110,7 @@ impl FirstStart {
             Some(voters) => voters.clone(),
             None if is_initial && self.has_later_member => return false,
             None if is_initial => self.initial_members.clone(),
-            // Only a leader of an older version answers without a membership.
-            None => return self.replies.iter().any(|(_, reply)| reply.leads && counts(reply)),
+            None => return false,
         };
         voters.insert(self.me);
         let agreed = self.replies.iter().filter(|(id, reply)| voters.contains(id) && counts(reply));

@@ -61,7 +61,7 @@ mod tests;
 pub use self::action::{Action, Exit, Wait};
 pub use self::attempt::{Attempt, AttemptEnd, AttemptPeer};
 pub use self::decide::{Event, Opened, decide};
-pub use self::first_start::{FirstStart, OtherCluster, RECORDING_VERSION};
+pub use self::first_start::{FirstStart, OtherCluster};
 pub use self::member_lists::{MemberList, MemberLists};
 pub use self::refusals::{Force, Refusals};
 pub use self::restart::{OldAddress, Original, Restart, is_conclusive};

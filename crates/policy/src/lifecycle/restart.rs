@@ -115,8 +115,7 @@ impl Restart {
             (Promise::Unknown, last @ Some(_)) => {
                 voted_term > self.disk.voted_term || last > self.disk.last
             }
-            // Versions before 0.4.0 do not tell where their log ends.
-            (Promise::Entry(_) | Promise::Unknown, None) => reply.begun,
+            (Promise::Entry(_) | Promise::Unknown, None) => false,
         }
     }
 }

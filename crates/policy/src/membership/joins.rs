@@ -45,8 +45,8 @@ pub enum Deferral {
         /// The cluster of the data.
         former: ClusterId,
     },
-    /// The cluster is the attempt of an automatic restore, and the joining member's version would serve clients in it.
-    OlderVersion,
+    /// The joining member runs a release before 0.5.0.
+    TooOld,
     /// The cluster has as many members as joining members can add.
     TooManyMembers,
     /// This predecessor still answers.
@@ -74,8 +74,8 @@ impl Deferral {
             Deferral::OtherCluster { own, former } => format!(
                 "it is in cluster {own}, and this member's data is of cluster {former}: move the data directory away to join"
             ),
-            Deferral::OlderVersion => {
-                "it is restoring the cluster, which needs version 0.5.0 on a majority of the members: upgrade this member"
+            Deferral::TooOld => {
+                "it admits no release before 0.5.0: upgrade this member to 0.5.0 or newer"
                     .to_owned()
             }
             Deferral::TooManyMembers => format!("the cluster has {MEMBERS_MAX} members already"),
@@ -97,6 +97,10 @@ impl Deferral {
 
 /// Refuses a request that can never succeed in the cluster `own`.
 pub fn check_request(joining_member: &Newcomer, own: ClusterId) -> Result<(), Deferral> {
+    // Every release from 0.5.0 on sets this field.
+    if !joining_member.knows_attempts {
+        return Err(Deferral::TooOld);
+    }
     if joining_member.member_id == 0
         || joining_member.name.is_empty()
         || joining_member.peer_urls.is_empty()
@@ -108,12 +112,6 @@ pub fn check_request(joining_member: &Newcomer, own: ClusterId) -> Result<(), De
         Some(former) if former != own => Err(Deferral::OtherCluster { own, former }),
         Some(_) | None => Ok(()),
     }
-}
-
-/// Refuses a request to join the attempt of an automatic restore from a version that does not know attempts. Such a member
-/// would accept writes that are lost if the attempt is aborted, and would then block the next attempt. It can join afterwards.
-pub fn check_attempt(joining_member: &Newcomer, is_attempt: bool) -> Result<(), Deferral> {
-    if is_attempt && !joining_member.knows_attempts { Err(Deferral::OlderVersion) } else { Ok(()) }
 }
 
 /// The change that lists a joining member, in one entry.
@@ -205,11 +203,13 @@ mod tests {
     }
 
     #[test]
-    fn an_older_version_joins_a_restored_cluster_only_after_the_attempt() {
-        let older = joining_member("a", "1");
-        let newer = Newcomer { knows_attempts: true, ..older.clone() };
-        assert!(matches!(check_attempt(&older, true), Err(Deferral::OlderVersion)));
-        assert!(check_attempt(&older, false).is_ok() && check_attempt(&newer, true).is_ok());
+    fn a_release_before_0_5_0_is_told_to_upgrade() {
+        let mut request = joining_member("a", "1");
+        request.member_id = 7;
+        let refusal = check_request(&request, ClusterId(1)).expect_err("it is too old");
+        assert!(refusal.into_wire().reason.contains("upgrade this member to 0.5.0"));
+        request.knows_attempts = true;
+        assert_eq!(check_request(&request, ClusterId(1)), Ok(()));
     }
 
     #[test]

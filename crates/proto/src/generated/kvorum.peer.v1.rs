@@ -66,10 +66,10 @@ pub struct Report {
     /// The compaction at which its data differed from that of the voters, or 0.
     #[prost(sint64, tag = "19")]
     pub differs_at: i64,
-    /// Absent without a backup location, and before version 0.4.0.
+    /// Absent without a backup location.
     #[prost(message, optional, tag = "22")]
     pub location: ::core::option::Option<LocationState>,
-    /// Absent unless it was asked for, and before version 0.4.0.
+    /// Absent unless it was asked for.
     #[prost(message, optional, tag = "23")]
     pub raft: ::core::option::Option<RaftState>,
     /// The limits that have refused requests in the last minute.
@@ -384,7 +384,7 @@ pub struct LocationState {
     /// The fingerprint of its --backup-recipients. Absent if it uploads in clear.
     #[prost(fixed64, optional, tag = "15")]
     pub recipients_fingerprint: ::core::option::Option<u64>,
-    /// The error of its last test of the access that it would need as the uploader. Absent before version 0.5.0.
+    /// The error of its last test of the access that it would need as the uploader.
     #[prost(string, optional, tag = "16")]
     pub access_error: ::core::option::Option<::prost::alloc::string::String>,
     /// An unencrypted backup in a folder that every user of the machine can read.
@@ -497,9 +497,6 @@ pub struct MemberView {
     pub client_urls: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(bool, tag = "5")]
     pub is_learner: bool,
-    /// True if it has announced a version before 0.3.0, which sends no report.
-    #[prost(bool, tag = "6")]
-    pub predates_reports: bool,
     /// Absent if it has not answered.
     #[prost(message, optional, tag = "7")]
     pub report: ::core::option::Option<Report>,
@@ -698,7 +695,8 @@ pub struct Handshake {
     pub incarnation: u64,
     #[prost(enumeration = "Lane", tag = "6")]
     pub lane: i32,
-    /// The caller begins with a Greeting, and understands a refusal in the callee's.
+    /// The caller begins with a Greeting, and understands a refusal in the callee's. Required on every lane but those for
+    /// discovery and hashes.
     #[prost(bool, tag = "7")]
     pub greets: bool,
 }
@@ -803,7 +801,7 @@ pub mod message {
     }
 }
 /// Precedes the first Message in each direction of a connection, and the first after each new leadership, in the same frame.
-/// Versions before 0.4.0 send none, and skip it as an unknown field of the Message.
+/// A connection without one is closed, unless it begins with a SnapshotRequest.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Envelope {
     #[prost(message, optional, tag = "100")]
@@ -940,8 +938,7 @@ pub struct VoteRequest {
     #[prost(bool, tag = "4")]
     pub leadership_transfer: bool,
     /// A leader asks whether it still leads. It does not if the vote in the reply has a later term. The rest of the reply
-    /// is ignored. `pre_vote` is set as well, so that a member of the first release, which does not know this field,
-    /// replies with its vote and changes nothing.
+    /// is ignored. `pre_vote` is set as well.
     #[prost(bool, tag = "5")]
     pub confirm_leader: bool,
     /// Only with `confirm_leader`: the replying member must commit nothing more by the sync reports up to this entry.
@@ -957,8 +954,7 @@ pub struct VoteReply {
     pub granted: bool,
     #[prost(message, optional, tag = "3")]
     pub last: ::core::option::Option<LogId>,
-    /// Only in the reply to `confirm_leader`: the index of the last entry that the replying member has synced. Absent before
-    /// version 0.4.0.
+    /// Only in the reply to `confirm_leader`: the index of the last entry that the replying member has synced.
     #[prost(uint64, optional, tag = "4")]
     pub synced_index: ::core::option::Option<u64>,
 }
@@ -1008,7 +1004,7 @@ pub struct Notice {
 /// The result of an append.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AppendReply {
-    /// The replying member understands a Notice on this connection. Never set before version 0.4.0.
+    /// Always set: a leader of version 0.5.0 sends no Notice without it.
     #[prost(bool, tag = "5")]
     pub takes_notices: bool,
     #[prost(oneof = "append_reply::Outcome", tags = "1, 3, 4")]
@@ -1143,7 +1139,7 @@ pub struct SnapshotAck {
     /// In the reply to a header that offers an increment: the revision of the receiver's state. A second header follows.
     #[prost(int64, tag = "5")]
     pub since_revision: i64,
-    /// The progress of the installation, after the last chunk. Absent before version 0.5.0.
+    /// The progress of the installation, after the last chunk.
     #[prost(message, optional, tag = "6")]
     pub progress: ::core::option::Option<CatchUpProgress>,
 }
@@ -1250,7 +1246,7 @@ pub struct ReadIndexRequest {
     /// leader.
     #[prost(message, optional, tag = "1")]
     pub vote: ::core::option::Option<Vote>,
-    /// The reply may name an entry that is not committed yet. Never set before version 0.4.0.
+    /// The reply may name an entry that is not committed yet.
     #[prost(bool, tag = "2")]
     pub takes_uncommitted: bool,
 }
@@ -1302,7 +1298,7 @@ pub struct LeaseReply {
 pub struct ProbeRequest {
     #[prost(uint64, tag = "1")]
     pub member_id: u64,
-    /// The newest level that the requesting member supports; 0 for the first release. See ProbeReply.
+    /// The newest level that the requesting member supports. See ProbeReply.
     #[prost(uint32, tag = "2")]
     pub level: u32,
     /// The requesting member's own standing. Absent if it asks about another member, or does not know it yet.
@@ -1314,7 +1310,7 @@ pub struct ProbeRequest {
     /// The vote of a leader that the requesting member has lost. Asks whether the peer has lost it too.
     #[prost(message, optional, tag = "5")]
     pub lost_leader: ::core::option::Option<Vote>,
-    /// Sent by a leader that tests the witness's location. Ignored before version 0.5.0.
+    /// Sent by a leader that tests the witness's location.
     #[prost(message, optional, tag = "6")]
     pub trial_write: ::core::option::Option<TrialWrite>,
 }
@@ -1382,8 +1378,7 @@ pub struct ProbeReply {
     /// The replying member is the leader, and a majority has confirmed this recently.
     #[prost(bool, tag = "4")]
     pub leads: bool,
-    /// The newest level that the replying member supports, which determines the commands and messages it knows. 0 is the
-    /// first release.
+    /// The newest level that the replying member supports, which determines the commands it knows.
     #[prost(uint32, tag = "5")]
     pub level: u32,
     /// The newest vote that the replying member has saved.
@@ -1411,19 +1406,19 @@ pub struct ProbeReply {
     /// The replying member is a voter that follows the request's `lost_leader`, and has lost it too.
     #[prost(bool, tag = "13")]
     pub has_lost_leader: bool,
-    /// The last entry of the replying member's log. Before version 0.4.0 only together with `has_lost_leader`.
+    /// The last entry of the replying member's log.
     #[prost(message, optional, tag = "14")]
     pub last: ::core::option::Option<LogId>,
-    /// Absent before version 0.3.0.
+    /// The fitness of the replying member to lead.
     #[prost(message, optional, tag = "15")]
     pub candidacy: ::core::option::Option<Candidacy>,
     /// The time since `member_id` last answered the replying member. Absent if it has not answered since the latter started.
     #[prost(uint64, optional, tag = "16")]
     pub silent_millis: ::core::option::Option<u64>,
-    /// The replying member's `--autopilot-voters`, or its default. 0 without autopilot, and before version 0.4.0.
+    /// The replying member's `--autopilot-voters`, or its default. 0 without autopilot.
     #[prost(uint32, tag = "25")]
     pub voters_wanted: u32,
-    /// The disk space that writes may still take on the replying member. Absent if that is unknown, and before version 0.4.0.
+    /// The disk space that writes may still take on the replying member. Absent if that is unknown.
     #[prost(uint64, optional, tag = "26")]
     pub spare_bytes: ::core::option::Option<u64>,
     /// The replying member's `--zone` and `--node`.
@@ -1439,7 +1434,7 @@ pub struct ProbeReply {
     pub lacks_tls: bool,
     #[prost(message, optional, tag = "31")]
     pub witness: ::core::option::Option<WitnessState>,
-    /// The replying member would rejoin by itself after its removal. Never set before version 0.5.0.
+    /// The replying member would rejoin by itself after its removal.
     #[prost(bool, tag = "32")]
     pub can_rejoin: bool,
     /// True if the write of `trial_write` has succeeded. Absent if the replying member has not tried it.
@@ -1461,7 +1456,7 @@ pub struct Candidacy {
     /// It has lately handed the leadership over because of a fault of its own.
     #[prost(bool, tag = "3")]
     pub declines: bool,
-    /// The voters that answer it are no quorum with it. Never set before version 0.4.0.
+    /// The voters that answer it are no quorum with it.
     #[prost(bool, tag = "4")]
     pub is_cut_off: bool,
     /// False if it cannot reach its backup location, and true if it can although the backups are behind. Absent otherwise.
@@ -1481,7 +1476,7 @@ pub struct DiscoverReply {
     /// A leader has confirmed that the list is complete and up to date. Otherwise newer changes may be missing.
     #[prost(bool, tag = "3")]
     pub certain: bool,
-    /// The position of the newest Raft membership in the replying member's log. Absent before version 0.3.0.
+    /// The position of the newest Raft membership in the replying member's log.
     #[prost(message, optional, tag = "4")]
     pub configuration_at: ::core::option::Option<LogId>,
 }
@@ -1545,7 +1540,7 @@ pub struct Newcomer {
     /// It is to be an observer, so it inherits no vote.
     #[prost(bool, tag = "7")]
     pub is_observer: bool,
-    /// Since version 0.5.0: it refuses clients while its cluster is the attempt of an automatic restore.
+    /// Always set in a request to join. A request without it is from a release before 0.5.0, and is refused.
     #[prost(bool, tag = "8")]
     pub knows_attempts: bool,
 }
@@ -1661,8 +1656,7 @@ pub struct AdminRequest {
     /// Refuse changes that could leave the cluster without a majority.
     #[prost(bool, tag = "3")]
     pub strict: bool,
-    /// In place of a change: asks the leader to transfer the leadership to the sender. The reply is empty. Versions before
-    /// 0.3.0 refuse the request as malformed.
+    /// In place of a change: asks the leader to transfer the leadership to the sender. The reply is empty.
     #[prost(bool, tag = "4")]
     pub asks_to_lead: bool,
     /// The client that asks for the change. Absent for a change that the member itself asks for, and before version 0.6.0.
@@ -1896,7 +1890,7 @@ pub enum Refusal {
     WrongMember = 3,
     /// The caller has been removed from the cluster and must stop.
     Removed = 4,
-    /// A newer incarnation of the caller has already connected. Only versions before 0.4.0 refuse for that.
+    /// A newer incarnation of the caller has already connected. No supported release refuses for that.
     OldIncarnation = 5,
     /// The limit for connections is reached, either in total or for this caller.
     TooManyConnections = 6,

@@ -199,11 +199,7 @@ impl Monitor {
         let (_, report) = doctor.leader_report(request).await?;
         let answered_at = clock.now();
         let uploader = report.backups.filter(|it| it.is_uploader)?;
-        // A leader of version 0.3.0 reports only what it has saved itself.
-        let location = report.location.unwrap_or_else(|| LocationState {
-            restorable_revision: Some(uploader.saved_revision).filter(|it| *it > 0),
-            ..LocationState::default()
-        });
+        let location = report.location?;
         let is_news = !member.status().is_leader && answered_at <= asked_at + ANSWER_TIME_MAX;
         if let Some(revision) = location.restorable_revision.filter(|_| is_news) {
             let age = Duration::from_secs(uploader.age_seconds);

@@ -94,7 +94,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
         to: member.0,
         incarnation: 5,
         lane: lane.into(),
-        greets: false,
+        greets: !matches!(lane, Lane::Discovery | Lane::Hash),
     };
     let stream = |lane, messages: &[Vec<u8>]| {
         let payloads = [&[handshake(lane).encode_to_vec()], messages].concat();

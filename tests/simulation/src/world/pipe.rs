@@ -54,6 +54,7 @@ impl World {
                 last: 0,
                 sent_until: 0,
                 repeated: None,
+                lost_handshake: None,
             };
             (tx, Rx { way, rx, world: self.clone(), connection: connection.clone() })
         };
@@ -77,6 +78,8 @@ pub struct Tx {
     sent_until: u64,
     /// A message to repeat, and the number of messages to send before it.
     repeated: Option<(u64, Bytes)>,
+    /// The handshake of a message that a test has lost. It goes with the next message, because the peer requires it.
+    lost_handshake: Option<peer::Greeting>,
 }
 
 fn body(message: &Bytes) -> Option<Body> {
@@ -97,7 +100,24 @@ fn may_repeat(message: &Bytes) -> bool {
     )
 }
 
+fn handshake(message: &Bytes) -> Option<peer::Greeting> {
+    peer::Envelope::decode(message.clone()).ok()?.greeting
+}
+
 impl Tx {
+    /// The message as a test's interceptor has left it. None if the interceptor has lost it.
+    fn intercept(&mut self, message: Bytes) -> Option<Bytes> {
+        let Some(passed) = self.world.intercept(self.route, message.clone()) else {
+            self.lost_handshake = handshake(&message).or(self.lost_handshake.take());
+            return None;
+        };
+        let greeting = self.lost_handshake.take().filter(|_| handshake(&passed).is_none());
+        if greeting.is_none() {
+            return Some(passed);
+        }
+        Some([&peer::Envelope { greeting }.encode_to_vec()[..], &passed[..]].concat().into())
+    }
+
     async fn transmit(&mut self, message: Bytes) -> io::Result<()> {
         let now = scheduler::now();
         let (delay, buffer_time) = {
@@ -149,9 +169,7 @@ impl PipeTx for Tx {
         if self.connection.is_broken.load(Ordering::Relaxed) {
             return Err(io::ErrorKind::BrokenPipe.into());
         }
-        let Some(message) = self.world.intercept(self.route, parts.concat().into()) else {
-            return Ok(());
-        };
+        let Some(message) = self.intercept(parts.concat().into()) else { return Ok(()) };
         match body(&message) {
             // A refusal names the vote that the member gave last.
             Some(Body::VoteReply(peer::VoteReply { vote: Some(vote), granted: true, .. }))

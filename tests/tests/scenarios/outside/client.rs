@@ -29,8 +29,6 @@ pub struct Shared {
     pub is_over: AtomicBool,
     /// The number of answered requests that changed something.
     pub answered: AtomicU64,
-    /// Each serializable read holds this lock shared, so whoever holds it exclusively pauses those reads.
-    pub serializable_reads: tokio::sync::RwLock<()>,
     begun: Instant,
     places: AtomicU64,
     history: Mutex<History>,
@@ -43,7 +41,6 @@ impl Shared {
             seed,
             is_over: AtomicBool::new(false),
             answered: AtomicU64::new(0),
-            serializable_reads: tokio::sync::RwLock::new(()),
             begun: Instant::now(),
             places: AtomicU64::new(0),
             history: Mutex::new(History::default()),

@@ -39,10 +39,8 @@ pub async fn run(mut client: Client) {
     }
 }
 
-/// Reads a key from one member's own state, unless such reads are paused.
+/// Reads a key from one member's own state.
 async fn read_serializably(client: &mut Client, key: &str) {
-    let shared = client.shared.clone();
-    let Ok(_permit) = shared.serializable_reads.try_read() else { return };
     client.ask(Input::Range(RangeRequest { serializable: true, ..get(key) })).await;
 }
 

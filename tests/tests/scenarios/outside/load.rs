@@ -8,7 +8,7 @@ use kvorum_checkers::report::{self, Found};
 use kvorum_checkers::{lease, linear};
 use kvorum_proto::api::etcdserverpb::RangeRequest;
 use kvorum_testkit::{Endpoint, eventually, say_seed};
-use tokio::sync::{RwLockWriteGuard, watch};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::outside::client::{Client, Shared};
@@ -73,11 +73,6 @@ impl Load {
     /// Records that a member is about to be restarted. To be called after its end and before its next start.
     pub fn starts(&self, member: usize) {
         self.members.starts(member);
-    }
-
-    /// Waits for the serializable reads in flight. Clients send no further ones until the guard is dropped.
-    pub async fn pause_serializable_reads(&self) -> RwLockWriteGuard<'_, ()> {
-        self.shared.serializable_reads.write().await
     }
 
     /// Stops the clients and runs the checkers. All members must run, or be about to start.

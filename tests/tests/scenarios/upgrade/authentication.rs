@@ -1,7 +1,6 @@
 //! A cluster with authentication and a privilege, whose members have two versions.
 
 use kvorum_client::{Client, Privilege};
-use kvorum_machine::cluster_version::PRIVILEGES_VERSION;
 use kvorum_proto::api::etcdserverpb as pb;
 use kvorum_testkit::{Cluster, Endpoint, eventually};
 use pb::auth_client::AuthClient;
@@ -56,9 +55,6 @@ async fn assert_tokens_work_everywhere(cluster: &Cluster, password: &str) -> Vec
 #[ignore = "needs the released version: make upgrade"]
 async fn both_versions_accept_the_same_tokens_until_the_password_changes() {
     let versions = Versions::new();
-    if !versions.old_supports(PRIVILEGES_VERSION) {
-        return eprintln!("skipped: the release has no privileges");
-    }
     let mut cluster = start(&versions).await;
     let mut tokens = assert_tokens_work_everywhere(&cluster, "first").await;
     for (round, version) in WAY.into_iter().enumerate() {

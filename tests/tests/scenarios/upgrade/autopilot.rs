@@ -32,9 +32,6 @@ async fn assert_whole(cluster: &Cluster) {
 /// each version, under a leader of the opposite one.
 async fn assert_wiped_members_rejoin(first: Version, other: Version) {
     let versions = Versions::new();
-    if !versions.old_has_segments() {
-        return eprintln!("skipped: the release has no autopilot");
-    }
     (0..3).for_each(|member| versions.choose(member, first));
     let mut cluster = Cluster::of(3).as_processes().autopilot().start().await;
     let quota = Quota { prefix: "limited/".into(), key_count_max: Some(1), ..Quota::default() };

@@ -1,12 +1,12 @@
 //! A cluster that is upgraded member by member, and downgraded again, while clients use it.
 //!
-//! `make upgrade` builds the released versions and runs these tests with each. Each member is a process of one of two versions.
+//! `make upgrade` builds the last release and runs these tests with it. Each member is a process of one of two versions.
 //! The checkers are those of `tests/tests/scenarios/outside`.
 
 mod authentication;
 mod autopilot;
 mod cluster_versions;
-mod layouts;
+mod data;
 mod pauses;
 mod states;
 mod versions;
@@ -65,14 +65,7 @@ async fn clients_get_right_answers_while_members_are_replaced() {
             }
             versions.choose(member, version);
             load.starts(member);
-            if version == Version::Old && versions.old_may_read_before_catch_up() {
-                let _paused = load.pause_serializable_reads().await;
-                cluster.restart(member).await;
-                let endpoint = cluster.endpoint(member);
-                eventually("the member to catch up", async || endpoint.get("x").await).await;
-            } else {
-                cluster.restart(member).await;
-            }
+            cluster.restart(member).await;
             load.wait_for(ANSWERS_BETWEEN).await;
             make_leader(&cluster, member).await;
             load.wait_for(ANSWERS_BETWEEN).await;

@@ -92,9 +92,6 @@ impl Case {
 #[ignore = "needs the released version: make upgrade"]
 async fn a_member_that_waits_keeps_its_state_in_either_version() {
     let versions = Versions::new();
-    if !versions.old_has_witness() {
-        return eprintln!("skipped: the release lacks some of the states");
-    }
     let member =
         Case { state: "member", has_autopilot: false, has_key: true, prepare: |_| (), page: OPEN };
     let searching = Case { has_autopilot: true, page: SEARCHING, ..member };
@@ -127,9 +124,6 @@ async fn a_member_that_waits_keeps_its_state_in_either_version() {
 #[ignore = "needs the released version: make upgrade"]
 async fn a_member_without_data_keeps_its_id_in_either_version() {
     let versions = Versions::new();
-    if !versions.old_has_witness() {
-        return eprintln!("skipped: the release lacks some of the states");
-    }
     let secret = tempfile::NamedTempFile::new().unwrap();
     fs::write(&secret, "a secret for tests only").unwrap();
     let secret = format!("--autopilot-secret-file={}", secret.path().display());
@@ -158,9 +152,6 @@ async fn a_member_without_data_keeps_its_id_in_either_version() {
 #[ignore = "needs the released version: make upgrade"]
 async fn a_forced_member_forces_once_in_either_version() {
     let versions = Versions::new();
-    if !versions.old_has_witness() {
-        return eprintln!("skipped: the release records no force");
-    }
     for way in WAYS {
         (0..3).for_each(|member| versions.choose(member, way[0]));
         let mut cluster = start_with_key(true).await;
@@ -186,14 +177,11 @@ async fn a_forced_member_forces_once_in_either_version() {
     }
 }
 
-/// 0.4.0 does not know the file `lifecycle`, and must start beside it. Later releases must keep the record as it is.
+/// The release must keep the record in the file `lifecycle` as it is.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the released version: make upgrade"]
 async fn a_member_that_remembers_a_split_brain_is_rolled_back() {
     let versions = Versions::new();
-    if !versions.old_has_witness() {
-        return eprintln!("skipped: the release compares no histories");
-    }
     (0..3).for_each(|member| versions.choose(member, Version::New));
     let mut cluster = start_with_key(false).await;
     cluster.kill(0);

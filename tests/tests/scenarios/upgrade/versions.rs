@@ -41,21 +41,6 @@ impl Versions {
         }
     }
 
-    /// True if the release has segments, quotas, observers and the autopilot.
-    pub fn old_has_segments(&self) -> bool {
-        self.old_version >= numbers("0.3.0")
-    }
-
-    /// True if the release may answer serializable reads after a restart before it has caught up. 0.2.0 corrected that.
-    pub fn old_may_read_before_catch_up(&self) -> bool {
-        self.old_version == numbers("0.1.0")
-    }
-
-    /// True if the release has `--witness-url`.
-    pub fn old_has_witness(&self) -> bool {
-        self.old_version >= numbers("0.4.0")
-    }
-
     /// True if the release is known to support a cluster version.
     pub fn old_supports(&self, cluster_version: u32) -> bool {
         self.old_version >= numbers(first_version(cluster_version))

@@ -32,9 +32,6 @@ async fn kill_without_hold(cluster: &mut Cluster, load: &Load, location: &Path, 
 #[ignore = "needs the released version: make upgrade"]
 async fn the_holder_of_a_witness_changes_its_version_and_serves_alone() {
     let versions = Versions::new();
-    if !versions.old_has_witness() {
-        return eprintln!("skipped: the release has no witness");
-    }
     let location = tempfile::tempdir().unwrap();
     let location = location.path();
     (0..2).for_each(|member| versions.choose(member, Version::Old));

@@ -64,7 +64,7 @@ async fn now(matches: &ArgMatches) -> Result {
 fn explained(error: Error) -> Failure {
     match error {
         Error::Status(status) if status.code() == Code::Unimplemented => {
-            Failure::error("the server is an etcd, or a kvorum of 0.3.0 or older")
+            Failure::error("the server is an etcd, or a kvorum before 0.5.0")
         }
         other => other.into(),
     }

@@ -70,7 +70,7 @@ async fn check(client: &Client, bar: &ProgressBar) -> Result<CheckDiskResponse, 
 fn explained(error: Error) -> String {
     match error {
         Error::Status(status) if status.code() == Code::Unimplemented => {
-            "the server is an etcd, or a kvorum before 0.3.0".to_owned()
+            "the server is an etcd, or a kvorum before 0.5.0".to_owned()
         }
         other => other.to_string(),
     }
@@ -149,7 +149,7 @@ mod tests {
         let expected = r#"{"endpoint":"a","passed":false,"unmended_count":1,"unmended":[{"key":"aw==","revision":7,"is_lost":true}]}"#;
         assert_eq!(json("a", &Ok(lost)), expected);
         let old = explained(tonic::Status::unimplemented("").into());
-        let expected = r#"{"endpoint":"a","passed":false,"error":"the server is an etcd, or a kvorum before 0.3.0"}"#;
+        let expected = r#"{"endpoint":"a","passed":false,"error":"the server is an etcd, or a kvorum before 0.5.0"}"#;
         assert_eq!(json("a", &Err(old)), expected);
     }
 

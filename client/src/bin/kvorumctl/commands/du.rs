@@ -3,7 +3,7 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::{ArgMatches, Command};
-use kvorum_client::admin::{self, CountLeasesRequest, MeasureRequest, MeasureResponse, UserLeases};
+use kvorum_client::admin::{self, CountLeasesRequest, MeasureRequest, MeasureResponse};
 use kvorum_client::api::etcdserverpb::RangeRequest;
 use kvorum_client::{Client, Error, prefix_request};
 use kvorum_types::{BadDuration, NamedUsage, Usage, UsageCounter, parse_duration};
@@ -56,18 +56,13 @@ pub async fn run(matches: &ArgMatches) -> Result {
         );
     }
     let leases = match has_history && request.prefix.is_empty() {
-        true => count_leases(&session.client, request.serializable).await?,
+        true => {
+            let serializable = request.serializable;
+            session.client.count_leases(CountLeasesRequest { serializable }).await?
+        }
         false => Vec::new(),
     };
     session.printer.usage(&mut output(), &answer, &leases, has_history)
-}
-
-/// Versions before 0.4.0 do not count leases.
-async fn count_leases(client: &Client, serializable: bool) -> Result<Vec<UserLeases>, Error> {
-    match client.count_leases(CountLeasesRequest { serializable }).await {
-        Err(Error::Status(status)) if status.code() == Code::Unimplemented => Ok(Vec::new()),
-        counted => counted,
-    }
 }
 
 fn request(matches: &ArgMatches) -> Result<MeasureRequest> {

@@ -34,8 +34,7 @@ pub fn command() -> Command {
     flags::group("quota", "Limits the keys and bytes of prefixes")
         .long_about(
             "Sets, lists and deletes quotas. A write beyond the quota of any of its key's prefixes fails, and other \
-             prefixes are not affected. Deletes always pass.\n\n\
-             All members must run kvorum 0.3.0 or newer. After the first quota, older ones cannot join.",
+             prefixes are not affected. Deletes always pass.",
         )
         .subcommands([set, list, delete])
 }

@@ -19,11 +19,11 @@ impl Printer {
         &self,
         out: &mut dyn Write,
         answer: &DiagnoseResponse,
-        diagnosis: Option<&Diagnosis>,
+        diagnosis: &Diagnosis,
     ) -> Result {
         match self.format {
             Format::Simple => {
-                let witness = diagnosis.and_then(|it| it.witness.as_deref());
+                let witness = diagnosis.witness.as_deref();
                 write!(out, "{}", lines(answer, witness))?;
             }
             Format::Json => json::line(out, to_json(answer, diagnosis))?,
@@ -34,16 +34,16 @@ impl Printer {
     }
 }
 
-/// The findings as JSON. There is no `diagnosis` if a server of version 0.3.0 has made them.
-pub fn to_json(answer: &DiagnoseResponse, diagnosis: Option<&Diagnosis>) -> Object {
-    let steps = |index: usize| diagnosis.map_or(&[][..], |it| &it.findings[index].remedy);
+/// The findings as JSON.
+pub fn to_json(answer: &DiagnoseResponse, diagnosis: &Diagnosis) -> Object {
+    let steps = |index: usize| &diagnosis.findings[index].remedy[..];
     let findings = answer.findings.iter().enumerate().map(|(index, it)| object(it, steps(index)));
     let object = Object::new()
         .text("status", &status(answer.findings.first()).to_lowercase())
         .always("findings", array(findings))
         .number("member_count", answer.member_count)
         .text("backups", &answer.backups);
-    let Some(Diagnosis { writes, members, witness, .. }) = diagnosis else { return object };
+    let Diagnosis { writes, members, witness, .. } = diagnosis;
     let object = match witness {
         Some(witness) => object.text("witness", witness),
         None => object,

@@ -190,7 +190,7 @@ async fn fetch_from_any<E: Environment>(
             let fetching = async {
                 let (tx, rx) = setup.transport.connect(*id, urls, Channel::Snapshot).await?;
                 answered.insert(*id);
-                let rx = StatelessRx { inner: rx, history: remains.history.clone() };
+                let rx = StatelessRx::new(rx, remains.history.clone());
                 fetch_from::<E>(tx, rx, purged, transfers).await
             };
             last_error = match fetching.await {

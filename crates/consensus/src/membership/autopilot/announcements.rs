@@ -160,7 +160,7 @@ impl<E: Environment> Pilot<E> {
         }
     }
 
-    /// Version 0.3.0 takes it for the request of a member with unusable data, which has no id to ask for.
+    /// The request by which this member makes itself known. It asks for no id.
     pub(super) fn announcement(&self, autopilot: &Autopilot) -> Newcomer {
         let cluster_id = self.raft.settings.cluster.0;
         let member_id = self.raft.id.0;

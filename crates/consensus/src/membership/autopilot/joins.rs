@@ -42,7 +42,6 @@ impl<E: Environment> Pilot<E> {
             return Ok(Outcome::Deferral(self.answer_announcement(joining_member)));
         }
         joins::check_request(joining_member, self.raft.settings.cluster)?;
-        joins::check_attempt(joining_member, self.raft.is_in_attempt())?;
         // A restore may be aborted, and its members must then not keep each other in it. So only its leader confirms a listing.
         let leads = self.raft.leader().is_some_and(|id| self.raft.is_me(id));
         let may_confirm = leads || !self.raft.is_in_attempt();

@@ -5,8 +5,7 @@
 //! follower sends progress reports while an append arrives (`member::peer_appends`).
 //!
 //! Between appends, the leader sends notices: a new commit index, and [its syncs](crate::raft::sync_reports).
-//! A notice has no reply, so it costs half of an append without entries. A follower says in its replies whether it takes
-//! notices; versions before 0.4.0 do not.
+//! A notice has no reply, so it costs half of an append without entries.
 
 use std::collections::VecDeque;
 use std::io;
@@ -270,7 +269,7 @@ where
         let committed = request.leader_commit.as_ref().map(position);
         let pipe = self.link.pipe.get_mut().as_mut().ok_or(io::ErrorKind::NotConnected)?;
         if std::mem::replace(&mut self.has_sent, true)
-            && pipe.notices.are_taken()
+            && pipe.notices.are_enabled()
             && request.entries.is_empty()
         {
             return self.notify(committed);
@@ -318,8 +317,7 @@ where
         if !matches!(result, Ok(Ok(_))) {
             // Raft begins a new stream, so the outstanding replies of this one are not needed.
             self.end();
-        } else if let Some(pipe) = self.link.pipe.get_mut().as_mut().filter(|_| reply.takes_notices)
-        {
+        } else if let Some(pipe) = self.link.pipe.get_mut().as_mut() {
             pipe.notices.enable(pending.vote);
         }
         Some(result)
@@ -341,7 +339,7 @@ where
 struct Notices {
     follower: MemberId,
     sync_reports: Arc<SyncReports>,
-    /// The leader's vote. None until the follower has acknowledged an append, and if it takes no notices.
+    /// The leader's vote. None until the follower has acknowledged an append.
     vote: Option<Vote>,
     reported: Option<Position>,
     /// The newest commit index that the follower was sent.
@@ -353,12 +351,12 @@ impl Notices {
         Notices { follower, sync_reports, vote: None, reported: None, committed: None }
     }
 
-    /// True if the follower takes notices.
-    fn are_taken(&self) -> bool {
+    /// True once the follower has acknowledged an append, and so is sent notices.
+    fn are_enabled(&self) -> bool {
         self.vote.is_some()
     }
 
-    /// Records that the follower has acknowledged an append with this vote, and takes notices.
+    /// Records that the follower has acknowledged an append with this vote.
     fn enable(&mut self, vote: Vote) {
         self.vote = Some(vote);
     }
@@ -419,7 +417,7 @@ mod tests {
         reports.set_recipients([FOLLOWER].into());
         let notices = &mut Notices::new(FOLLOWER, reports.clone());
         sync(11);
-        assert_eq!(notices.for_append(at(10)), None, "it has not said that it takes notices");
+        assert_eq!(notices.for_append(at(10)), None, "it has acknowledged no append");
         notices.enable(Vote::new_committed(7, 1));
         assert_eq!(next(notices, 10), Some([None, Some(11)]));
         assert_eq!(reports.after(Position::new(7, 10)).len(), 1);

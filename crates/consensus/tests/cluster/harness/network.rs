@@ -1,5 +1,6 @@
 //! The faults of the simulated network, by the ids of members, and the messages that they send.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,6 +28,9 @@ type OnMessage<T> = Box<dyn FnMut(MemberId, MemberId, Channel, &Bytes) -> T + Se
 
 /// Changes a message on its way.
 type Rewrite = Box<dyn FnMut(&mut Body) + Send>;
+
+/// Changes or drops the handshake of a message on its way.
+type HandshakeRewrite = fn(peer::Greeting) -> Option<peer::Greeting>;
 
 /// The decoded body of a message.
 pub fn body_of(message: &Bytes) -> Body {
@@ -56,6 +60,9 @@ struct Rules {
     observer: Option<OnMessage<()>>,
     filter: Option<OnMessage<bool>>,
     rewrite: Option<Rewrite>,
+    handshake_rewrite: Option<HandshakeRewrite>,
+    /// The run id in each member's last handshake.
+    run_ids: BTreeMap<MemberId, u64>,
 }
 
 impl Rules {
@@ -63,9 +70,13 @@ impl Rules {
         let mut decoded = decode(&message);
         // A refusal is a handshake alone.
         let Some(body) = &mut decoded.body else { return Some(message) };
-        if let Some(rewrite) = &mut self.rewrite {
-            rewrite(body);
-            message = decoded.encode_to_vec().into();
+        let envelope = peer::Envelope::decode(message.clone()).expect("members send messages");
+        self.run_ids.extend(envelope.greeting.as_ref().map(|sent| (route.from, sent.run_id)));
+        if self.rewrite.is_some() || self.handshake_rewrite.is_some() {
+            self.rewrite.iter_mut().for_each(|rewrite| rewrite(body));
+            let greeting = envelope.greeting.and_then(self.handshake_rewrite.unwrap_or(Some));
+            let envelope = peer::Envelope { greeting };
+            message = [envelope.encode_to_vec(), decoded.encode_to_vec()].concat().into();
         }
         let Route { from, to, channel } = route;
         self.observer.iter_mut().for_each(|it| it(from, to, channel, &message));
@@ -99,6 +110,11 @@ impl Network {
 
     pub fn machine_of(&self, id: MemberId) -> MachineId {
         MachineId(id.0 + if self.is_for_copies { COPIES } else { 0 })
+    }
+
+    /// The id of the member's last run that has sent a message.
+    pub(super) fn run_id_of(&self, id: MemberId) -> u64 {
+        self.rules.lock().run_ids[&id]
     }
 
     pub fn for_copies(&self) -> Network {
@@ -230,8 +246,13 @@ impl Network {
         self.rules.lock().filter = None;
     }
 
-    /// Changes every message from now on, and drops its handshake, as if versions before 0.4.0 had sent it.
+    /// Changes every message from now on.
     pub fn set_rewrite(&self, rewrite: impl FnMut(&mut Body) + Send + 'static) {
         self.rules.lock().rewrite = Some(Box::new(rewrite));
+    }
+
+    /// Changes or drops every handshake from now on, except for refusals.
+    pub fn set_handshake_rewrite(&self, rewrite: HandshakeRewrite) {
+        self.rules.lock().handshake_rewrite = Some(rewrite);
     }
 }

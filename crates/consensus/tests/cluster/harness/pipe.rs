@@ -6,9 +6,11 @@ use std::pin::pin;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use kvorum_consensus::{Channel, PipeRx, PipeTx};
+use kvorum_proto::peer::{Envelope, Greeting};
 use kvorum_simulation::runtime::scheduler;
 use kvorum_simulation::world::{Route, Rx, Tx};
 use kvorum_types::MemberId;
+use prost::Message;
 use tokio::task::coop::consume_budget;
 
 use super::Node;
@@ -17,20 +19,27 @@ use super::Node;
 const BUDGET: u64 = 128;
 
 /// The test's end of a connection.
-pub struct Pipe(Tx, Rx);
+pub struct Pipe {
+    tx: Tx,
+    rx: Rx,
+    /// Goes with the first message, unless that has a handshake of its own.
+    handshake: Option<Greeting>,
+}
 
 impl Pipe {
     pub async fn send(&mut self, message: Bytes) {
-        self.0.send(&[message]).await.expect("the pipe is open");
+        let own = Envelope::decode(message.clone()).expect("tests send messages").greeting;
+        let envelope = Envelope { greeting: self.handshake.take().filter(|_| own.is_none()) };
+        self.tx.send(&[envelope.encode_to_vec().into(), message]).await.expect("the pipe is open");
     }
 
     pub async fn receive(&mut self) -> Bytes {
-        self.1.receive().await.expect("a reply").expect("the pipe is open")
+        self.rx.receive().await.expect("a reply").expect("the pipe is open")
     }
 }
 
 impl Node {
-    /// Connects to the member as the member `from`.
+    /// Connects to the member as the last run of the member `from`.
     pub fn connect(&self, from: MemberId, channel: Channel) -> Pipe {
         let world = &self.network.world;
         let [caller, callee] = [from, self.id].map(|id| self.network.machine_of(id));
@@ -38,7 +47,8 @@ impl Node {
         let member = self.member.clone();
         let serving = async move { member.serve(channel, from, tx, rx).await };
         world.spawn_on(callee, with_budget(serving).boxed());
-        Pipe(here.0, here.1)
+        let run_id = self.network.run_id_of(from);
+        Pipe { tx: here.0, rx: here.1, handshake: Some(Greeting { run_id, ..Greeting::default() }) }
     }
 }
 

@@ -250,11 +250,7 @@ fn snapshot_age(facts: &Facts) -> Option<u64> {
 impl<'a> Restorable<'a> {
     fn of(member: &'a Member, report: &Report) -> Option<Restorable<'a>> {
         let state = report.backups.filter(|state| has_location(*state))?;
-        let revision = match &report.location {
-            Some(location) => location.restorable_revision,
-            // In version 0.3.0 only the uploader knows.
-            None => state.is_uploader.then_some(state.saved_revision),
-        };
+        let revision = report.location.as_ref().and_then(|location| location.restorable_revision);
         Some(Restorable { member, revision, state })
     }
 

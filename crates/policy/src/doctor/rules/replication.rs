@@ -205,11 +205,6 @@ fn behind(facts: &Facts, member: &Member, findings: &mut Findings) {
 }
 
 fn no_report(member: &Member, findings: &mut Findings) {
-    if member.listed.predates_reports {
-        let evidence = "takes part, but sends no report: it runs a version before 0.3.0";
-        let remedy = "finish the upgrade, one member at a time";
-        return findings.add(Warning, "member-version", Some(member), evidence, remedy);
-    }
     let evidence = "runs, but sends no report, so its state is unknown";
     let remedy = vec![manual("read its log"), Step::Connect(vec![member.into()])];
     findings.add_steps(Warning, "member-unchecked", Some(member), evidence, remedy);

@@ -80,16 +80,12 @@ fn a_few_slow_syncs_or_round_trips_are_no_finding() {
 }
 
 #[test]
-fn other_versions_are_named_whether_they_report_or_not() {
+fn other_versions_and_members_without_a_report_are_named() {
     let expected = "Warning member-version : m0 runs 0.4.0, m1 runs 0.2.9, m2 runs 0.4.0";
     assert_eq!(with(|it| it.version = "0.2.9".to_owned()), expected);
     let mut facts = healthy(3);
     facts.members[2].report = None;
     assert!(found(&facts).starts_with("Warning member-unchecked m2"));
-    facts.members[2].predates_reports = true;
-    assert!(
-        found(&facts).starts_with("Warning member-version m2: takes part, but sends no report")
-    );
 }
 
 #[test]
@@ -100,17 +96,16 @@ fn a_daily_snapshot_counts_as_a_backup() {
         with(|it| (it.uptime_seconds, it.backups) = (9 * DAY, after(Some(2 * DAY))))
             .contains("2 days ago")
     );
-    let uploads = |age_seconds| BackupState {
-        is_uploader: true,
-        saved_revision: 7,
-        age_seconds,
-        ..Default::default()
+    let with_upload = |age_seconds| {
+        with(|report| {
+            report.backups =
+                Some(BackupState { is_uploader: true, age_seconds, ..Default::default() });
+            report.location =
+                Some(LocationState { restorable_revision: Some(7), ..Default::default() });
+        })
     };
-    assert_eq!(with(|it| it.backups = Some(uploads(300))), "");
-    assert_eq!(
-        with(|it| it.backups = Some(uploads(2 * HOUR))),
-        "Critical no-backup m1: revision 7 saved 2 hours ago"
-    );
+    assert_eq!(with_upload(300), "");
+    assert_eq!(with_upload(2 * HOUR), "Critical no-backup m1: revision 7 saved 2 hours ago");
 }
 
 #[test]

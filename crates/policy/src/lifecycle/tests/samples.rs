@@ -92,7 +92,7 @@ pub(super) fn first_start(reply: ProbeReply) -> FirstStart {
     FirstStart {
         me: ME,
         is_recording: reply.is_start_recorded,
-        replies: vec![(PEER, ProbeReply { level: 3, ..reply })],
+        replies: vec![(PEER, reply)],
         voters: Some([ME, PEER, THIRD].into()),
         ..FirstStart::default()
     }

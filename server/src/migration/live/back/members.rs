@@ -39,14 +39,12 @@ impl<'a> Members<'a> {
         Members { source, upstream: SetUpstreamRequest { endpoints, cluster_id, user, password } }
     }
 
-    /// Notifies each member about the etcd. False if the kvorum has to be fenced instead: it is too old or embedded, or `is_forced`.
+    /// Notifies each member about the etcd. False if the kvorum has to be fenced instead: it is embedded, or `is_forced`.
     pub(super) async fn prepare(&self, is_forced: bool) -> Result<bool> {
         match self.set_upstream().await {
             Ok(_) => return Ok(true),
             Err(MigrateError::Call { source, .. }) if source.code() == Code::Unimplemented => {
-                errln!(
-                    "warning: a member is embedded, or older than 0.3.0, and will pass no requests on"
-                );
+                errln!("warning: a member is embedded, and will pass no requests on");
             }
             Err(MigrateError::Back(BackError::MemberCannotRelay { name, reason })) if is_forced => {
                 errln!("warning: kvorum will pass no requests on, because {name} cannot: {reason}");

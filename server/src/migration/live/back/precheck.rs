@@ -70,7 +70,7 @@ pub(super) async fn check_data(
 /// Prints what the kvorum has and an etcd cannot hold.
 pub(super) async fn print_omissions(source: &Remote) {
     errln!("an etcd keeps neither the times of changes nor the owners of leases");
-    // Older versions do not know these calls.
+    // These are only warnings, so a call that fails does not stop the command.
     let listed = source.client.quotas().await.unwrap_or_default();
     for quota in listed.into_iter().filter_map(|listed| listed.quota) {
         errln!(

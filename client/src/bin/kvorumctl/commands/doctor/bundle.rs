@@ -16,12 +16,9 @@ use crate::go::json::{Object, array, string};
 use crate::output::doctor::to_json;
 
 pub async fn save(survey: &Survey, path: &Path) -> Result {
-    if survey.diagnose().is_none() {
-        return Err(Failure::error("--bundle needs a member of kvorum 0.4.0 or newer"));
-    }
     let diagnosis = kvorum_policy::doctor::diagnose(&anonymize(survey.answers.clone()));
     let endpoints = join_all(survey.answers.iter().map(|answer| details(survey, answer))).await;
-    let bundle = to_json(&diagnosis.to_proto(), Some(&diagnosis))
+    let bundle = to_json(&diagnosis.to_proto(), &diagnosis)
         .text("kvorumctl", env!("CARGO_PKG_VERSION"))
         .list("endpoints", endpoints);
     fs::write(path, bundle.finish() + "\n").map_err(|error| {
@@ -37,7 +34,7 @@ async fn details(survey: &Survey, answer: &Answer) -> String {
         Reply::View(view) => view,
         Reply::Waiting { reason, .. } => return object.text("waiting", reason).finish(),
         Reply::Status { .. } => {
-            return object.text("error", "an etcd, or a kvorum before 0.4.0").finish();
+            return object.text("error", "an etcd, or a kvorum before 0.5.0").finish();
         }
         Reply::Failed(error) => return object.text("error", error).finish(),
     };

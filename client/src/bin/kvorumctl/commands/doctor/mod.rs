@@ -49,12 +49,9 @@ async fn examine(matches: &ArgMatches) -> Result<Option<Severity>> {
     }
     let session = Session::prepare(matches)?;
     let survey = Survey::take(&session, bundle.is_some()).await;
-    let diagnosis = survey.diagnose();
-    let answer = match &diagnosis {
-        Some(diagnosis) => diagnosis.to_proto(),
-        None => survey.ask_older_servers().await?,
-    };
-    session.printer.findings(&mut output(), &answer, diagnosis.as_ref())?;
+    let diagnosis = survey.diagnose()?;
+    let answer = diagnosis.to_proto();
+    session.printer.findings(&mut output(), &answer, &diagnosis)?;
     if let Some(path) = bundle {
         bundle::save(&survey, path).await?;
     }

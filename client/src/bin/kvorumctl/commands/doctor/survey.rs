@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use kvorum_client::admin::view_response::State;
-use kvorum_client::admin::{DetailsResponse, DiagnoseResponse, ViewResponse};
+use kvorum_client::admin::{DetailsResponse, ViewResponse};
 use kvorum_client::retry::Class;
 use kvorum_client::{Client, Error, EtcdError, metrics};
 use kvorum_policy::doctor::{self, Answer, Diagnosis, Member, Reply};
@@ -30,8 +30,6 @@ const TIME_LIMIT_MIN: Duration = Duration::from_secs(4);
 pub struct Survey {
     client: Client,
     pub answers: Vec<Answer>,
-    /// The endpoints that do not know the call. Their peers bring their reports.
-    older: Vec<String>,
 }
 
 impl Survey {
@@ -40,10 +38,9 @@ impl Survey {
         let client = session.client.sending_password().failing_fast();
         let client =
             client.with_timeout(session.time_limit.unwrap_or(TIME_LIMIT).max(TIME_LIMIT_MIN));
-        let mut survey = Survey { client, answers: Vec::new(), older: Vec::new() };
+        let mut survey = Survey { client, answers: Vec::new() };
         let replies = join_all(session.endpoints.iter().map(|it| survey.ask_endpoint(it))).await;
-        for (endpoint, (answer, is_older)) in session.endpoints.iter().cloned().zip(replies) {
-            survey.older.extend(is_older.then(|| endpoint.clone()));
+        for (endpoint, answer) in session.endpoints.iter().cloned().zip(replies) {
             let failed = |error| Answer::new(endpoint, Reply::Failed(explain(&error)));
             survey.answers.push(answer.unwrap_or_else(failed));
         }
@@ -63,25 +60,19 @@ impl Survey {
         survey
     }
 
-    /// None if no member has answered the call.
-    pub fn diagnose(&self) -> Option<Diagnosis> {
-        let counts = |answer: &Answer| match answer.reply {
-            Reply::View(_) => true,
-            Reply::Waiting { .. } => self.older.is_empty(),
-            Reply::Status { .. } | Reply::Failed(_) => false,
-        };
-        self.answers.iter().any(counts).then(|| doctor::diagnose(&self.answers))
-    }
-
-    /// The findings of a server of version 0.3.0, which makes its own diagnosis. One with a leader knows more than one
-    /// without.
-    pub async fn ask_older_servers(&self) -> Result<DiagnoseResponse> {
-        let ask = async |endpoint: &String| self.client.at(endpoint)?.diagnose().await;
-        let answers = join_all(self.older.iter().map(ask)).await;
-        let has_leader =
-            |it: &DiagnoseResponse| it.findings.iter().all(|it| it.kind != "no-leader");
-        let best = answers.into_iter().max_by_key(|answer| answer.as_ref().ok().map(has_leader));
-        best.ok_or_else(|| self.failure())?.map_err(Failure::of_own_call)
+    /// Fails if no member has answered the call.
+    pub fn diagnose(&self) -> Result<Diagnosis> {
+        let replies = || self.answers.iter().map(|answer| &answer.reply);
+        if replies().any(|reply| matches!(reply, Reply::View(_))) {
+            return Ok(doctor::diagnose(&self.answers));
+        }
+        if replies().any(|reply| matches!(reply, Reply::Status { .. })) {
+            return Err(Failure::error("the server is an etcd, or a kvorum before 0.5.0"));
+        }
+        if replies().any(|reply| matches!(reply, Reply::Waiting { .. })) {
+            return Ok(doctor::diagnose(&self.answers));
+        }
+        Err(self.failure())
     }
 
     /// A member's part of a bug report.
@@ -89,17 +80,14 @@ impl Survey {
         call(&self.client.at(endpoint)?, DETAILS).await
     }
 
-    /// The answer of an endpoint that was given, and true if that gives no view.
-    async fn ask_endpoint(&self, endpoint: &str) -> (Result<Answer, Error>, bool) {
-        let client = match self.client.at(endpoint) {
-            Ok(client) => client,
-            Err(error) => return (Err(error), false),
-        };
+    /// The answer of an endpoint that was given. An etcd has no view, and is asked for its status.
+    async fn ask_endpoint(&self, endpoint: &str) -> Result<Answer, Error> {
+        let client = self.client.at(endpoint)?;
         match ask_view(&client, endpoint).await {
             Err(error) if error.code() == Code::Unimplemented => {
-                (ask_status(&client).await.map(|reply| Answer::new(endpoint, reply)), true)
+                Ok(Answer::new(endpoint, ask_status(&client).await?))
             }
-            answer => (answer, false),
+            answer => answer,
         }
     }
 
@@ -113,7 +101,7 @@ impl Survey {
         }
         let page = metrics::fetch(&client, url).await.ok()?;
         page.sum("etcd_server_id", &[&format!("server_id=\"{member_id:x}\"")])?;
-        self.ask_endpoint(url).await.0.ok()
+        self.ask_endpoint(url).await.ok()
     }
 
     /// Asks a member at the URLs that it advertises. From here they may lead nowhere, or to a stranger, which is no fault.

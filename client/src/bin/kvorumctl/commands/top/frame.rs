@@ -94,7 +94,7 @@ pub fn backups(sample: &Sample) -> Option<String> {
     with("kvorum_backup_configured")?;
     let uploader = with("kvorum_backup_uploader");
     let restorable = |page: &Page| page.sum("kvorum_backup_restorable_revision", &[]);
-    // Up to 0.3.0, only the uploader has stats.
+    // A member that has not heard from the uploader yet has no stats.
     let informed = || {
         pages().find(|page| {
             page.sum("kvorum_backup_configured", &[]) == Some(1.0) && restorable(page).is_some()

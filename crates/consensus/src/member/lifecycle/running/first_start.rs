@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use kvorum_policy::lifecycle::{Action, Event, FirstStart, OtherCluster, RECORDING_VERSION};
+use kvorum_policy::lifecycle::{Action, Event, FirstStart, OtherCluster};
 use kvorum_proto::peer;
 use kvorum_types::MemberId;
 
@@ -14,8 +14,6 @@ use super::Lifecycle;
 use crate::environment::Environment;
 use crate::peers::Refusal;
 use crate::peers::messages::{codec, membership};
-
-const _: () = assert!(RECORDING_VERSION <= kvorum_machine::cluster_version::CLUSTER_VERSION_MAX);
 
 /// The interval for checking whether Raft has reported its first voters.
 const REPORT_INTERVAL: Duration = Duration::from_millis(1);

@@ -1,15 +1,13 @@
-//! The two layouts of a data directory, with the released executable: conversion, refusal, the way back, snapshots.
+//! Data directories and snapshots pass between the released executable and the current one, in both directions.
 
 use kvorum_disk::RealDisk;
 use kvorum_proto::api::etcdserverpb as pb;
-use kvorum_testkit::{Cluster, Endpoint, WAIT_MAX, eventually};
+use kvorum_testkit::{Cluster, Endpoint, eventually};
 use kvorum_wal::inspect::{self, Summary};
 use pb::auth_client::AuthClient;
-use tonic::Code;
 
 use super::versions::{Version, Versions};
-use crate::damage::files::contents;
-use crate::released::{CONVERTED, CONVERTING, answers};
+use crate::released::answers;
 
 /// Writes keys, a deletion, a compaction and a lease with a key. `round` begins at 1.
 async fn write_round(endpoint: &Endpoint, round: i64) {
@@ -24,25 +22,18 @@ async fn write_round(endpoint: &Endpoint, round: i64) {
     endpoint.put_leased(format!("leased{round}"), "1", round).await.unwrap();
 }
 
-/// Adds a user. False if the member's version has no users.
-async fn add_user(endpoint: &Endpoint, name: String) -> bool {
+async fn add_user(endpoint: &Endpoint, name: String) {
     let options = Some(kvorum_proto::api::authpb::UserAddOptions { no_password: true });
     let request = pb::AuthUserAddRequest { name, options, ..Default::default() };
-    match AuthClient::new(endpoint.channel()).user_add(request).await {
-        Err(status) if status.code() == Code::Unimplemented => false,
-        added => added.map(|_| true).unwrap(),
-    }
+    AuthClient::new(endpoint.channel()).user_add(request).await.unwrap();
 }
 
 /// The keys and leases of a member as text, and its users.
 async fn content(endpoint: &Endpoint) -> (String, Vec<String>) {
     // A linearizable read makes the member catch up.
     endpoint.get("key0").await.unwrap();
-    let users =
-        match AuthClient::new(endpoint.channel()).user_list(pb::AuthUserListRequest {}).await {
-            Err(status) if status.code() == Code::Unimplemented => Vec::new(),
-            listed => listed.unwrap().into_inner().users,
-        };
+    let listed = AuthClient::new(endpoint.channel()).user_list(pb::AuthUserListRequest {}).await;
+    let users = listed.unwrap().into_inner().users;
     // At the revision of a compaction, the hash depends on whether the member saw that compaction.
     let data = answers::data(endpoint).await.unwrap();
     let lines = data.lines().enumerate().filter(|(number, _)| *number != 1);
@@ -55,13 +46,11 @@ async fn a_stopped_or_killed_member_keeps_keys_leases_and_users_in_both_directio
     let versions = Versions::new();
     versions.choose(0, Version::Old);
     let mut cluster = Cluster::of(1).as_processes().start().await;
-    let mut has_users = true;
-    // The second conversion finds a checkpoint, and a store that is ahead of it.
     let steps =
         [(Version::New, false), (Version::Old, false), (Version::New, true), (Version::Old, true)];
     for (round, (version, is_killed)) in (1..).zip(steps) {
         write_round(&cluster.endpoint(0), round).await;
-        has_users = has_users && add_user(&cluster.endpoint(0), format!("user{round}")).await;
+        add_user(&cluster.endpoint(0), format!("user{round}")).await;
         let before = content(&cluster.endpoint(0)).await;
         if is_killed {
             cluster.kill(0)
@@ -71,39 +60,6 @@ async fn a_stopped_or_killed_member_keeps_keys_leases_and_users_in_both_directio
         versions.choose(0, version);
         cluster.restart(0).await;
         assert_eq!(content(&cluster.endpoint(0)).await, before, "round {round}");
-    }
-    let log = cluster.process(0).log();
-    let conversions = if versions.old_has_segments() { 0 } else { 2 };
-    let counts = [CONVERTING, CONVERTED].map(|line| log.matches(line).count());
-    assert_eq!(counts, [conversions; 2], "{log}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the released version: make upgrade"]
-async fn the_release_opens_a_directory_with_segments_or_refuses_it_and_changes_nothing() {
-    for first in [Version::Old, Version::New] {
-        let versions = Versions::new();
-        versions.choose(0, first);
-        let mut cluster = Cluster::of(1).as_processes().start().await;
-        write_round(&cluster.endpoint(0), 1).await;
-        cluster.stop(0).await;
-        versions.choose(0, Version::New);
-        cluster.restart(0).await;
-        let expected = content(&cluster.endpoint(0)).await;
-        cluster.stop(0).await;
-
-        let before = contents(cluster.data_dir(0));
-        versions.choose(0, Version::Old);
-        if versions.old_has_segments() {
-            cluster.restart(0).await;
-            assert_eq!(content(&cluster.endpoint(0)).await, expected);
-            continue;
-        }
-        cluster.launch(0).await;
-        assert_eq!(cluster.process(0).wait(WAIT_MAX).code(), Some(1));
-        let log = cluster.process(0).last_log_lines();
-        assert!(log.contains("identity") && log.contains("format version 2"), "{log}");
-        assert!(contents(cluster.data_dir(0)) == before, "the release changed a file");
     }
 }
 
