@@ -45,7 +45,7 @@ def metadata(crates: Path) -> object:
         return {"id": name, "name": name, "version": "1.0.0", "license": "MIT/ISC", "manifest_path": path, **more}
 
     uses = [{"pkg": "one", "dep_kinds": [{"kind": None}]}, {"pkg": "two", "dep_kinds": [{"kind": "dev"}]}]
-    ours = [package(name, source=None) for name in ("kvorum-server", "kvorum-client")]
+    ours = [package(name, source=None) for name in ("kvorum-server", "kvorum-ctl")]
     nodes = [{"id": one["id"], "deps": uses} for one in ours]
     nodes += [{"id": name, "deps": []} for name in ("one", "two")]
     return {"packages": [*ours, package("one", source="x"), package("two", source="x")], "resolve": {"nodes": nodes}}

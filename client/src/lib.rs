@@ -95,7 +95,6 @@
 //! | feature | default | adds |
 //! |---|---|---|
 //! | `tls` | on | `https` and `unixs` endpoints, which are refused without it; needs a C compiler |
-//! | `cli` | on | the program `kvorumctl` |
 //! | `transport` | on | tonic's own channel and server for the services in [`api`] and [`admin`]; [`Client`] does not use them |
 //! | `json` | off | the codec `typed::Json` |
 //! | `fips` | off | `tls` with AWS-LC's module for FIPS 140-3 |

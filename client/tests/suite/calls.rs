@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::fake::{Answer, Asked, Server, one};
+use crate::fake::{Answer, Asked, Server, closed_endpoint, one};
 use kvorum_client::api::etcdserverpb::alarm_request::AlarmAction;
 use kvorum_client::api::etcdserverpb::{
     AlarmMember, AlarmRequest, AlarmResponse, AlarmType, AuthenticateRequest, AuthenticateResponse,
@@ -12,8 +12,7 @@ use kvorum_client::api::etcdserverpb::{
 use kvorum_client::api::mvccpb::KeyValue;
 use kvorum_client::{Client, Config, Credentials, Error, EtcdError};
 use prost::Message;
-use sha2::{Digest, Sha256};
-use tokio::net::{TcpListener, TcpSocket};
+use tokio::net::TcpListener;
 use tonic::{Code, Status};
 
 fn range(value: &'static str) -> RangeResponse {
@@ -23,14 +22,6 @@ fn range(value: &'static str) -> RangeResponse {
 
 pub fn client(servers: &[&Server]) -> Client {
     Client::new(Config::new(servers.iter().map(|server| server.endpoint()))).unwrap()
-}
-
-/// An endpoint that refuses connections. Its port stays reserved as long as the socket is kept.
-pub fn closed_endpoint() -> (TcpSocket, String) {
-    let socket = TcpSocket::new_v4().unwrap();
-    socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
-    let address = socket.local_addr().unwrap();
-    (socket, address.to_string())
 }
 
 #[tokio::test]
@@ -67,25 +58,13 @@ async fn only_a_read_is_sent_again_when_its_connection_breaks() {
 }
 
 #[tokio::test]
-async fn a_backup_comes_from_the_first_exported_endpoint_that_answers() {
-    let state = vec![7; 512];
-    let backup = [&state[..], &Sha256::digest(&state)].concat();
-    let server = Server::start(move |_, _| {
-        let response = SnapshotResponse { blob: backup.clone().into(), ..Default::default() };
-        one(&response)
-    })
-    .await;
-    let (_closed, closed) = closed_endpoint();
-    let path = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join("exported-endpoints.backup");
-    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_kvorumctl"));
-    command.args(["snapshot", "save"]).arg(&path);
-    command.env("ETCDCTL_ENDPOINTS", format!("{closed},{}", server.endpoint()));
-    let output = tokio::task::spawn_blocking(move || command.output()).await.unwrap().unwrap();
-    let said = String::from_utf8(output.stderr).unwrap();
-    let expected = format!("Saving the state of the member at {}\n", server.endpoint());
-    assert_eq!((output.status.code(), said), (Some(0), expected));
-    assert_eq!(std::fs::read(&path).unwrap().len(), 544);
-    std::fs::remove_file(path).unwrap();
+async fn each_backup_of_a_client_comes_from_the_first_endpoint() {
+    let start = || Server::start(|_, _| one(&SnapshotResponse::default()));
+    let (first, second) = (start().await, start().await);
+    let client = client(&[&first, &second]);
+    for _ in 0..2 {
+        assert_eq!(client.snapshot().await.unwrap().endpoint(), first.endpoint());
+    }
 }
 
 #[tokio::test]

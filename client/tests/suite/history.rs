@@ -6,7 +6,6 @@ use kvorum_client::{Client, Config, Error};
 use tonic::Status;
 
 use crate::fake::Server;
-use crate::kvorumctl::ends;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_etcd_or_an_older_kvorum_is_named_as_the_cause() {
@@ -15,12 +14,4 @@ async fn an_etcd_or_an_older_kvorum_is_named_as_the_cause() {
     let client = Client::new(Config::new([server.endpoint()])).unwrap();
     assert!(matches!(client.get_at("k", SystemTime::now()).await, Err(Error::NoHistoryService)));
     assert!(matches!(client.history("k").next().await, Err(Error::NoHistoryService)));
-
-    let endpoint = server.endpoint();
-    for command in [&["history", "k"][..], &["get", "k", "--at", "10m ago"]] {
-        let arguments = [&["--endpoints", &endpoint], command].concat();
-        let (code, said, error) = tokio::task::block_in_place(|| ends(&arguments));
-        assert_eq!((code, said.as_str()), (1, ""));
-        assert!(error.contains("it is an etcd, or an older kvorum"), "{error}");
-    }
 }

@@ -1,11 +1,9 @@
 //! One binary for all integration tests of this crate: each links the whole crate.
 
 mod auth;
-mod backups;
 mod calls;
 mod fake;
 mod history;
-mod kvorumctl;
 mod lease;
 mod mirror;
 mod tls;

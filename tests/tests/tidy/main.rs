@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  every .rs file --> Source (syntax, tokens, test lines) --> shape, names, text, platform, circles, publishing
-//!  every Cargo.toml -> Manifest ----------------------------> manifests, publishing
+//!  every Cargo.toml -> Manifest ----------------------------> manifests, publishing, install
 //!  every text file -----------------------------------------> text, addresses, versions, links
 //!  all Sources, and the pages that quote their messages ----> logs
 //!  all Sources, and the tables of the architecture ---------> determinism
@@ -19,6 +19,7 @@
 mod addresses;
 mod circles;
 mod determinism;
+mod install;
 mod links;
 mod logs;
 mod manifests;
@@ -105,6 +106,8 @@ fn the_tree_is_tidy() {
     findings.extend(circles::check(&sources));
     let architecture = std::fs::read_to_string(root.join(determinism::PAGE)).unwrap_or_default();
     findings.extend(determinism::check(&architecture, sources.iter().chain(&generated)));
+    let installation = std::fs::read_to_string(root.join(install::PAGE)).unwrap_or_default();
+    findings.extend(install::check(&installation, &manifests));
     for manifest in &manifests {
         findings.extend(manifests::check(manifest));
         findings.extend(publishing::check_internal(manifest, &sources));

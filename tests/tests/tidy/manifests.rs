@@ -64,25 +64,20 @@ const SERVER: &[&str] = &[
     "tungstenite",
 ];
 const CLIENT: &[&str] = &[
-    "base64",
     "chrono",
-    "clap",
-    "clap_complete",
-    "comfy-table",
-    "console",
     "h2",
-    "hdrhistogram",
     "http",
     "hyper",
     "hyper-util",
-    "indicatif",
     "rand",
     "rustix",
     "serde",
     "serde_json",
     "sha2",
-    "strsim",
 ];
+/// What `kvorumctl` needs, and programs that use the client library do not.
+const COMMAND_LINE: &[&str] =
+    &["base64", "clap", "clap_complete", "console", "hdrhistogram", "indicatif", "strsim"];
 /// Crates that the tests of any package may use.
 const TESTING: &[&str] = &[
     "flate2",
@@ -108,7 +103,7 @@ const TESTING: &[&str] = &[
 ];
 
 /// Every package of the workspace, lowest first.
-const PACKAGES: [Package; 30] = [
+const PACKAGES: &[Package] = &[
     Package { folder: "crates/types", workspace: &[], layers: &[CORE] },
     Package { folder: "crates/random", workspace: &[], layers: &[] },
     Package {
@@ -236,8 +231,13 @@ const PACKAGES: [Package; 30] = [
     },
     Package {
         folder: "client",
-        workspace: &["policy", "proto", "random", "tls", "types"],
+        workspace: &["proto", "tls", "types"],
         layers: &[CORE, RUNTIME, PROTOBUF, CLIENT],
+    },
+    Package {
+        folder: "client/ctl",
+        workspace: &["client", "policy", "proto", "random", "tls", "types"],
+        layers: &[CORE, RUNTIME, PROTOBUF, CLIENT, COMMAND_LINE],
     },
     Package {
         folder: "crates/testkit",

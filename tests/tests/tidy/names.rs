@@ -27,7 +27,7 @@ const STEPPED_CRATES: [&str; 13] = [
 const DISK: &str = "crates/disk";
 
 /// The only file of a client tool that saves a file: a backup, which is not part of a member's data.
-const SAVES_BACKUPS: &str = "client/src/bin/kvorumctl/commands/snapshot.rs";
+const SAVES_BACKUPS: &str = "client/ctl/src/commands/snapshot.rs";
 
 /// The folder that has the syncs of [`SAVES_BACKUPS`] for each system.
 const SYNCS_BACKUPS: &str = "client/src/platform/";

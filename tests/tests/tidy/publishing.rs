@@ -18,7 +18,7 @@ use crate::source::Source;
 const UP: &str = "../";
 
 /// The packages that are meant for users.
-const PUBLIC: [&str; 3] = ["kvorum-client", "kvorum-server", "kvorum-testkit"];
+const PUBLIC: [&str; 4] = ["kvorum-client", "kvorum-ctl", "kvorum-server", "kvorum-testkit"];
 /// The start of the description, and of the docs, of every other published package.
 const INTERNAL: &str = "Internal to kvorum: ";
 

@@ -1,6 +1,7 @@
 //! A fake server whose answers come from the test.
 
 pub mod streams;
+pub mod tls;
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -10,7 +11,7 @@ use h2::RecvStream;
 use h2::server::SendResponse;
 use http::{HeaderMap, Request, Response};
 use prost::Message;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket};
 use tonic::Status;
 
 /// A request as it arrived.
@@ -63,6 +64,14 @@ impl Server {
     pub fn paths(&self) -> Vec<String> {
         self.asked.lock().unwrap().iter().map(|asked| asked.path.clone()).collect()
     }
+}
+
+/// An endpoint that refuses connections. Its port stays reserved as long as the socket is kept.
+pub fn closed_endpoint() -> (TcpSocket, String) {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let address = socket.local_addr().unwrap();
+    (socket, address.to_string())
 }
 
 async fn serve(

@@ -6,8 +6,7 @@ use kvorum_client::api::etcdserverpb::{ResponseHeader, SnapshotResponse};
 use prost::Message;
 use sha2::{Digest, Sha256};
 
-use crate::calls::{client, closed_endpoint};
-use crate::fake::{Server, one};
+use crate::fake::{Server, closed_endpoint, one};
 
 /// A backup whose state is filled with one byte.
 fn backup(fill: u8) -> Vec<u8> {
@@ -80,15 +79,6 @@ async fn a_corrupt_backup_on_standard_output_is_a_failure() {
 }
 
 #[tokio::test]
-async fn each_backup_of_a_client_comes_from_the_first_endpoint() {
-    let (first, second) = (server(backup(1)).await, server(backup(2)).await);
-    let client = client(&[&first, &second]);
-    for _ in 0..2 {
-        assert_eq!(client.snapshot().await.unwrap().endpoint(), first.endpoint());
-    }
-}
-
-#[tokio::test]
 async fn a_backup_in_another_format_than_the_requested_one_is_a_failure() {
     for sent in ["etcd", "kvorum"] {
         let server = server_of(sent, None).await;
@@ -115,4 +105,20 @@ async fn without_a_requested_format_etcds_is_saved_with_a_warning_if_kvorum_has_
         let said = String::from_utf8(output.stderr).unwrap();
         assert_eq!(said.contains("Warning: the backup is in etcd's format"), is_warned, "{said}");
     }
+}
+
+#[tokio::test]
+async fn a_backup_comes_from_the_first_exported_endpoint_that_answers() {
+    let server = server(backup(7)).await;
+    let (_closed, closed) = closed_endpoint();
+    let path = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join("exported-endpoints.backup");
+    let mut command = Command::new(env!("CARGO_BIN_EXE_kvorumctl"));
+    command.args(["snapshot", "save"]).arg(&path);
+    command.env("ETCDCTL_ENDPOINTS", format!("{closed},{}", server.endpoint()));
+    let output = tokio::task::spawn_blocking(move || command.output()).await.unwrap().unwrap();
+    let said = String::from_utf8(output.stderr).unwrap();
+    let expected = format!("Saving the state of the member at {}\n", server.endpoint());
+    assert_eq!((output.status.code(), said), (Some(0), expected));
+    assert_eq!(std::fs::read(&path).unwrap().len(), 544);
+    std::fs::remove_file(path).unwrap();
 }
