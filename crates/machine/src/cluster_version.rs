@@ -12,9 +12,9 @@
 //! | 4 | 0.5.0 | privileges of roles |
 //! | 5 | 0.6.0 | a stricter check of senders when a command is applied: of changes of members, and of ended accounts |
 //!
-//! The version that a cluster uses is part of the replicated state. It starts at 0 and is raised by the command
-//! RAISE_LEVEL, which is proposed when a newer command is first needed and every member has announced support for it.
-//! Until then no such command is proposed. At cluster version 0, release 0.1.0 can read the log, the store and the checkpoints.
+//! The version that a cluster uses is part of the replicated state, and only the command RAISE_LEVEL changes it. A new
+//! cluster raises it to the highest version that its initial members support. An upgraded cluster raises it when a newer
+//! command is first needed, so until then the previous release can read the log, the store and the checkpoints.
 //!
 //! A new command gets the newest cluster version here; the first one after a release starts a new one. The
 //! compiler asks for the cluster version of each new kind.

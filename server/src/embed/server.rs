@@ -152,7 +152,7 @@ impl Server {
         Some(self.store().compact_revision()).filter(|revision| *revision >= 0)
     }
 
-    /// The cluster version, which rises when a feature is first used that older releases of kvorum lack.
+    /// The cluster version, which says which releases of kvorum can be members.
     pub fn cluster_version(&self) -> u32 {
         self.consensus().reader().cluster_version()
     }

@@ -37,10 +37,13 @@ pub(crate) async fn publish(
     };
     let request = Bytes::from(attributes.encode_to_vec());
     let warnings = clock::repeat_limit();
+    // A proposal that has timed out may still be applied.
+    let mut has_proposed = false;
     loop {
         // After a restart the cluster already knows these attributes; only a read barrier is missing.
         if member.reader().members().iter().any(is_mine) {
             match member.read_barrier().await {
+                Ok(()) if has_proposed => return raise_new_cluster(&member).await,
                 Ok(()) => return true,
                 Err(kvorum_consensus::ReadBarrierError::Stopped) => return false,
                 Err(_) => {
@@ -49,15 +52,27 @@ pub(crate) async fn publish(
                 }
             }
         }
+        has_proposed = true;
         match member.propose(CommandKind::MemberAttributes, request.clone()).await {
             Ok(_) => {
                 info!(name, ?client_urls, "published the member's name and client URLs");
-                return true;
+                return raise_new_cluster(&member).await;
             }
             Err(ProposeError::Stopped) => return false,
             Err(error) => warn_unpublished(&warnings, id, &error, is_foreign()),
         }
         sleep(RETRY_INTERVAL).await;
+    }
+}
+
+/// Gives a new cluster its cluster version. Returns `false` when the member stops first.
+async fn raise_new_cluster(member: &CoreMember) -> bool {
+    loop {
+        match member.raise_new_cluster().await {
+            Ok(()) => return true,
+            Err(ProposeError::Stopped) => return false,
+            Err(_) => sleep(RETRY_INTERVAL).await,
+        }
     }
 }
 

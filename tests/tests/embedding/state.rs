@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use kvorum_machine::cluster_version::CLUSTER_VERSION_MAX;
 use kvorum_server::{Cluster, Server};
 use kvorum_testkit::Endpoint;
 
@@ -25,7 +26,7 @@ async fn a_new_cluster_shows_its_voters_and_no_faults() {
     let ids: BTreeSet<_> = cluster.members().iter().map(|server| server.status().id).collect();
     for server in cluster.members() {
         assert_eq!(server.voters(), std::slice::from_ref(&ids));
-        assert_eq!(server.cluster_version(), 0);
+        assert_eq!(server.cluster_version(), CLUSTER_VERSION_MAX);
         assert_eq!(server.lost_record_count(), 0);
         assert_eq!(server.snapshot_traffic().bytes, 0);
         assert!(!server.is_clock_skewed());

@@ -45,8 +45,7 @@ pub fn command() -> Command {
             "Allows a role some calls that otherwise need the role root. Not in etcd.\n\n\
              monitor: doctor, backup status, du, quota list. Reveals the names and sizes of keys, but no values.\n\
              maintain: compaction, defrag, move-leader, and alarm disarm for NOSPACE.\n\
-             backup: snapshot save, backup now. Reveals all data, including the hashes of passwords.\n\n\
-             The first grant raises the cluster version: members cannot go back to a version before 0.5.0.",
+             backup: snapshot save, backup now. Reveals all data, including the hashes of passwords.",
         )
         .override_usage("kvorumctl role grant-privilege [OPTIONS] <role name> <monitor|maintain|backup>");
     let revoke_privilege = flags::command("revoke-privilege", "Revokes a privilege from a role")

@@ -87,6 +87,12 @@ impl<E: Environment> Member<E> {
         writer.proposals.enqueue(sender, kind, request, milestones).await
     }
 
+    /// Raises a new cluster to the highest cluster version that its initial members support. Each member calls it once it
+    /// has published its client URLs. It does nothing in a cluster that has served before.
+    pub async fn raise_new_cluster(&self) -> Result<(), ProposeError> {
+        self.inner.writer.raise_new_cluster().await
+    }
+
     /// Proposes a command of the member's own, which needs no permission, and returns its whole reply. May be called on
     /// any runtime.
     pub async fn propose(&self, kind: CommandKind, request: Bytes) -> Result<Reply, ProposeError> {

@@ -4,9 +4,9 @@
 //! (`health::peer_health`). Both the probe and its answer carry the newest cluster version that the sender understands.
 //!
 //! Commands depend on the cluster version, which is replicated. The member that first needs a command of a higher
-//! version proposes to raise it, if every member, voter or learner, has announced that version lately. Otherwise the
-//! command is refused, and the error names the member. So an upgrade alone changes nothing that the previous release
-//! cannot read.
+//! version proposes to raise it. If the previous release lacks that version, every member, voter or learner, must have
+//! announced it lately. Otherwise the command is refused, and the error names the member. So an upgrade alone changes
+//! nothing that the previous release cannot read.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

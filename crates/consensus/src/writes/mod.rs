@@ -14,6 +14,7 @@ use crate::raft::RaftMember;
 use crate::reads::Reads;
 use crate::storage::Budget;
 
+pub(crate) use self::cluster_version::is_in_new_cluster;
 pub use self::proposals::{
     BatchName, ForwardCheck, MilestoneRecorder, Milestones, RefusedCommands, Sender, encode_entry,
 };
@@ -26,4 +27,6 @@ pub(crate) struct Writer<E: Environment> {
     pub(crate) budget: Arc<Budget>,
     pub(crate) proposals: Arc<Proposals>,
     pub(crate) reads: Arc<Reads>,
+    /// The answer of [`is_in_new_cluster`] at the start of this run.
+    pub(crate) is_in_new_cluster: bool,
 }

@@ -1,15 +1,15 @@
-//! The cluster version rises at the first use of something new, and only after every member has announced that it
-//! understands it.
+//! The cluster version rises in a new cluster, and at the first use of something new. It passes that of the previous
+//! release only after every member has announced that it understands the new version.
 
 use kvorum_consensus::ProposeError;
 use kvorum_disk::FaultyDisk;
 use kvorum_machine::Reply;
-use kvorum_machine::cluster_version::CLUSTER_VERSION_MAX;
+use kvorum_machine::cluster_version::{CLUSTER_VERSION_MAX, PEER_VERSION_MIN};
 use kvorum_proto::entry::{CommandKind, RaiseLevel};
 use kvorum_types::MemberId;
 use prost::Message;
 
-use crate::harness::{Cluster, Plan, SimMember, eventually, pause, simulate};
+use crate::harness::{Cluster, Plan, SimMember, announce, eventually, pause, simulate};
 
 async fn raise(member: &SimMember, level: u32) -> Result<Reply, ProposeError> {
     let request = RaiseLevel { level, ..RaiseLevel::default() };
@@ -83,6 +83,48 @@ fn a_cluster_version_that_no_release_has_is_never_proposed() {
         let member = &cluster.nodes[0].member;
         assert!(raise(member, CLUSTER_VERSION_MAX + 1).await.is_err());
         cluster.nodes[0].put("a", "1").await.expect("the member continues");
+        assert_eq!(member.reader().cluster_version(), 0);
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn a_version_that_every_peer_supports_is_raised_while_a_member_is_down() {
+    simulate(|| async {
+        let cluster = Cluster::start_some(Plan::members(3), 2).await;
+        let member = &cluster.nodes[0].member;
+        raise(member, PEER_VERSION_MIN).await.expect("a quorum is enough");
+        assert_eq!(member.reader().cluster_version(), PEER_VERSION_MIN);
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn the_last_initial_member_to_start_raises_a_new_cluster() {
+    simulate(|| async {
+        let cluster = Cluster::start(Plan::members(3)).await;
+        for node in &cluster.nodes {
+            assert_eq!(node.member.reader().cluster_version(), 0);
+            announce(&node.member).await.expect("the cluster has a quorum");
+            node.member.raise_new_cluster().await.expect("the cluster has a quorum");
+        }
+        wait_for_cluster_version(&cluster).await;
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn a_restart_does_not_raise_a_cluster_that_has_served() {
+    simulate(|| async {
+        let mut cluster = Cluster::start(Plan::members(1)).await;
+        // As the previous release does, which raises nothing.
+        announce(&cluster.nodes[0].member).await.expect("the member leads");
+        cluster.nodes[0].put("a", "1").await.expect("a put");
+        let disk = cluster.take(MemberId(1)).stop().await;
+        cluster.restart(MemberId(1), disk).await;
+        let member = &cluster.nodes[0].member;
+        announce(member).await.expect("the member leads");
+        member.raise_new_cluster().await.expect("there is nothing to do");
         assert_eq!(member.reader().cluster_version(), 0);
         cluster.stop().await;
     });

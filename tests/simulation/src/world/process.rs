@@ -309,6 +309,9 @@ async fn announce(member: SimMember, id: MachineId, is_observer: bool, history_m
         }
         SimRuntime::sleep(TOLD_AGAIN).await;
     }
+    while member.raise_new_cluster().await.is_err() && !member.is_stopped() {
+        SimRuntime::sleep(TOLD_AGAIN).await;
+    }
 }
 
 /// Returns when the member is an observer, or a voter, or has stopped.

@@ -1,6 +1,7 @@
 //! Privileges: every method with every privilege, against the table in the manual, and what a privilege must not reveal.
 
 use kvorum_client::{Privilege, SnapshotFormat};
+use kvorum_machine::cluster_version::CLUSTER_VERSION_MAX;
 use kvorum_proto::admin::view_response::State;
 use kvorum_proto::admin::{self, MeasureRequest};
 use kvorum_proto::api::etcdserverpb as pb;
@@ -98,16 +99,25 @@ async fn a_monitor_sees_the_usage_of_all_keys_and_neither_values_nor_hashes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_a_grant_that_takes_effect_raises_the_cluster_version() {
+async fn a_mistyped_role_and_a_privilege_that_was_not_granted_are_named() {
     let cluster = members(1).start().await;
     let root = rust_client(&enable(&cluster).await);
     let mistyped = root.role_grant_privilege("typo", Privilege::Backup).await.unwrap_err();
     assert!(mistyped.to_string().contains("role name not found"), "{mistyped}");
     let not_granted = root.role_revoke_privilege("app", Privilege::Backup).await.unwrap_err();
     assert!(not_granted.to_string().contains("not granted"), "{not_granted}");
-    assert_eq!(cluster.server(0).cluster_version(), 1);
-    root.role_grant_privilege("app", Privilege::Backup).await.unwrap();
-    assert_eq!(cluster.server(0).cluster_version(), 4);
+}
+
+/// Regression: the request failed with "the first use of this needs every member".
+#[tokio::test(flavor = "multi_thread")]
+async fn the_first_role_and_privilege_are_added_while_a_member_is_down() {
+    let mut cluster = members(3).in_memory().start().await;
+    cluster.stop(2).await;
+    let client = cluster.client_of(0);
+    eventually("a leader", async || client.put("key", "value").await).await;
+    client.role_add("app").await.unwrap();
+    client.role_grant_privilege("app", Privilege::Backup).await.unwrap();
+    assert_eq!(cluster.server(0).cluster_version(), CLUSTER_VERSION_MAX);
 }
 
 #[tokio::test(flavor = "multi_thread")]

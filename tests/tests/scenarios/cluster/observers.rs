@@ -17,11 +17,8 @@ async fn watch_key(endpoint: &Endpoint) -> Watching {
 async fn observers_serve_everything_and_are_learners_to_etcds_tools() {
     for builder in [Cluster::of(1), Cluster::of(1).autopilot()] {
         let mut cluster = builder.in_memory().start().await;
-        let cluster_version = |cluster: &Cluster| cluster.server(0).cluster_version();
-        assert_eq!(cluster_version(&cluster), 0);
         // More than --max-learners.
         let (first, second) = (cluster.add_observer().await, cluster.add_observer().await);
-        assert_eq!(cluster_version(&cluster), 2);
         let (one, other) = (cluster.endpoint(first), cluster.endpoint(second));
         let mut watch = watch_key(&other).await;
         one.grant(7, 60).await.unwrap();

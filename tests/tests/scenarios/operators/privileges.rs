@@ -1,5 +1,6 @@
 //! Jobs that use `kvorumctl` with a privilege instead of the role `root`.
 
+use kvorum_machine::cluster_version::CLUSTER_VERSION_MAX;
 use kvorum_testkit::Cluster;
 
 use super::control;
@@ -40,7 +41,7 @@ async fn jobs_work_with_their_privilege_and_a_restore_keeps_it() {
     restore(&restored, &file, &[]);
     restored.launch(0).await;
     restored.server(0).ready().await.unwrap();
-    assert_eq!(restored.server(0).cluster_version(), 4, "no older member may join");
+    assert_eq!(restored.server(0).cluster_version(), CLUSTER_VERSION_MAX, "the cluster is new");
     let role = control(&restored, 0, "--user backup:its role get backup").1;
     assert_eq!(role, "Role backup\nKV Read:\nKV Write:\nPrivileges:\n\tbackup\n");
     let json = control(&restored, 0, "--user root:secret role get monitor -w json").1;

@@ -21,7 +21,7 @@ use crate::raft::RaftMember;
 use crate::reads::{ReadIndex, Reads};
 use crate::snapshots::{Retention, Snapshots};
 use crate::storage::{ApplierHandle, Backups, Budget, Repairs, Schedule, Transfers};
-use crate::writes::{Proposals, Writer};
+use crate::writes::{Proposals, Writer, is_in_new_cluster};
 
 /// The components of a member that exist before Raft does.
 pub(super) struct BaseComponents {
@@ -57,6 +57,7 @@ pub(super) fn assemble<E: Environment>(
         budget: budget.clone(),
         proposals: proposals.clone(),
         reads: reads.clone(),
+        is_in_new_cluster: is_in_new_cluster(&raft),
     });
     let watchdog = Arc::new(Watchdog::new(clock.clone()));
     let elections = Arc::new(Elections::new(raft.clone(), health.clone(), watchdog));
