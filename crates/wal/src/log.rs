@@ -100,6 +100,7 @@ impl Log {
         state.tail.truncate(end);
         state.durable_end = state.durable_end.min(end);
         state.truncating.push_back(end);
+        state.assert_unsynced_entries_are_in_tail();
         self.push(state, Unit::new(Work::Truncate(last_retained), Some(done)));
     }
 
@@ -116,6 +117,7 @@ impl Log {
         submit(&mut state, &Record::Purge(upto));
         state.terms.purge(upto);
         state.tail.purge(upto.index + 1);
+        state.assert_unsynced_entries_are_in_tail();
         self.push(state, Unit::new(Work::Purge(upto), None));
     }
 

@@ -74,6 +74,18 @@ impl State {
     pub fn lacks_space(&self) -> bool {
         self.is_full || self.is_blocked
     }
+
+    /// Panics if an entry that is not synced is missing from the tail, which has its only readable copy.
+    pub fn assert_unsynced_entries_are_in_tail(&self) {
+        let next_index = self.log_state.next_index();
+        let durable_end = self.durable_end;
+        assert!(durable_end <= next_index, "synced up to {durable_end}, submitted up to {next_index}");
+        let purged_end = self.log_state.purged.map_or(0, |purged| purged.index + 1);
+        let first_unsynced = durable_end.max(purged_end).min(next_index);
+        let first = self.tail.first().unwrap_or(next_index);
+        assert!(first <= first_unsynced, "the tail begins at {first}, after {first_unsynced}");
+        assert_eq!(first + self.tail.len() as u64, next_index, "the tail ends where the log ends");
+    }
 }
 
 impl Shared {

@@ -227,6 +227,7 @@ impl Writer {
     }
 
     fn write_batch(&mut self) -> io::Result<Written> {
+        assert!(self.blocked.is_none(), "batch {} is not synced yet", self.batch + 1);
         let space = usize::try_from(self.active.capacity - self.offset).unwrap_or(usize::MAX);
         let (units, committed) = {
             let mut state = self.shared.lock();
@@ -245,10 +246,15 @@ impl Writer {
     /// Writes and syncs the batch in the encoder, for the first time or again, and runs its callbacks.
     fn write_encoded(&mut self, units: Vec<Unit>) -> io::Result<Written> {
         let start = self.offset;
+        let end = self.encoder.offset();
+        // The checksums of the records include their offsets.
+        assert_eq!(end - self.encoder.bytes(), start, "a batch is written where it was encoded for");
         // Units without a record, such as an empty append, count as synced, because everything before them is.
         let synced = self.encoder.records() > 0;
         if synced {
-            let zeroes = self.zeroes_behind(self.encoder.offset());
+            let capacity = self.active.capacity;
+            assert!(end <= capacity, "a batch ends at {end} in a segment of {capacity} bytes");
+            let zeroes = self.zeroes_behind(end);
             match self.write_and_sync(start, zeroes) {
                 Ok(()) => {}
                 Err(error) if is_out_of_space(error.kind()) => {
@@ -260,7 +266,7 @@ impl Writer {
                 }
             }
             self.batch += 1;
-            self.offset = self.encoder.offset();
+            self.offset = end;
             self.filled = self.filled.max(self.offset + zeroes.len() as u64);
             let older_bytes = (NEWEST_BATCH_DIVISOR - 1) * self.batch_bytes_mean;
             self.batch_bytes_mean = (older_bytes + self.encoder.bytes()) / NEWEST_BATCH_DIVISOR;
@@ -358,6 +364,7 @@ impl Writer {
         for unit in units {
             note_unit(&mut state, unit, &mut offsets);
         }
+        assert_eq!(offsets.next(), None, "every entry of the batch is in the index");
         // After a rotation no further purge may come, if all entries are purged already.
         if let Some(purged) = self.written.purged.filter(|_| state.rotation.has_old_files()) {
             let retired = state.entry_index.purge(purged);
@@ -370,6 +377,7 @@ impl Writer {
         self.note_space(&mut state);
         let keep_from = state.durable_end;
         state.tail.evict(self.shared.options.tail_bytes, keep_from);
+        state.assert_unsynced_entries_are_in_tail();
         state.counted.batches += u64::from(self.encoder.records() > 0);
         state.counted.records += self.encoder.records();
         state.counted.bytes_written += self.encoder.bytes();
@@ -443,15 +451,18 @@ fn note_unit(state: &mut State, unit: &Unit, offsets: &mut impl Iterator<Item = 
     match &unit.work {
         Work::Entries(entries) => {
             for (entry, offset) in entries.iter().zip(offsets) {
-                state.entry_index.push_entry(entry.position.index, offset);
-                state.durable_end = entry.position.index + 1;
+                let index = entry.position.index;
+                debug_assert!(state.entry_index.find(index).is_none(), "two entries {index}");
+                state.entry_index.push_entry(index, offset);
+                state.durable_end = index + 1;
             }
             state.counted.entries += entries.len() as u64;
         }
         Work::Truncate(last_retained) => {
             let end = last_retained.map_or(0, |last_retained| last_retained.index + 1);
             state.entry_index.truncate(end);
-            state.truncating.pop_front();
+            let oldest_pending = state.truncating.pop_front();
+            assert_eq!(oldest_pending, Some(end), "truncations are synced in order");
             state.durable_end = state.durable_end.min(end);
         }
         Work::Purge(upto) => {
