@@ -117,6 +117,7 @@ impl WriterSlot {
 
     /// Returns the writer. The result is true if the maintainer needed it in the meantime.
     pub fn put_back(&self, writer: Box<Writer>) -> bool {
+        assert!(!writer.has_pending(), "the writer is returned with unpublished changes");
         *self.parked.lock() = Some(writer);
         self.returned.notify_one();
         self.is_requested.swap(false, Ordering::AcqRel)

@@ -111,12 +111,16 @@ impl Store {
     pub fn publish(&mut self) {
         let Some(Batch { mut writer, base, next_view }) = self.batch.take() else { return };
         let mut pending = writer.take_pending();
+        let newest = pending.last().map(|entry| entry.first_revision.main);
+        assert!(newest <= Some(writer.revision), "revision {newest:?} is not committed");
         let published_bytes = pending.iter().map(Entry::stored_bytes).sum();
         let was_compacted = writer.compact_revision > self.compact_revision;
         let guard = was_compacted.then(|| self.hub.followers.lock_for_compaction());
         let state = self.engine.update(|before| {
+            assert_eq!(before.revision, self.revision, "only the store's writer adds revisions");
             let mut content = before.content.clone();
             content.tail.push(pending.drain(..), published_bytes);
+            assert_eq!(content.tail.end(), writer.next_change(), "every change is in the tail");
             State {
                 tree: writer.tree.clone(),
                 history: writer.history.clone(),

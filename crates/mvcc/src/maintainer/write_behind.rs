@@ -76,6 +76,7 @@ impl Core {
         };
         writer.append(&changes, &mut self.compressor)?;
         let segment = writer.segment().expect("a batch has a change").clone();
+        let written_end = segment.slots.last().change + 1;
         let before = &state.content.segments;
         let segments = before.with_open(segment);
         if before.open().is_none() {
@@ -83,6 +84,7 @@ impl Core {
         }
         let bytes = segments.logical_bytes() - before.logical_bytes();
         let start = tail.start() + changes.len() as u64;
+        assert_eq!(start, written_end, "the tail drops exactly what the segment has");
         self.engine.update(|state| {
             let mut state = state.clone();
             state.content.segments = segments;

@@ -37,6 +37,9 @@ impl SegmentSet {
 
     /// The set with a newer version of the open segment.
     pub fn with_open(&self, open: Segment) -> SegmentSet {
+        let sealed_end = self.sealed().last().map(|sealed| sealed.slots.last().change);
+        let first = open.slots.starting_at(0).next().map(|slot| slot.change);
+        assert!(sealed_end < first, "change {first:?} does not follow {sealed_end:?}");
         SegmentSet { sealed: self.sealed.clone(), open: Some(Arc::new(open)) }
     }
 
