@@ -32,6 +32,10 @@ impl Leaderships {
             return;
         }
         let list = Arc::make_mut(&mut self.0);
+        if let Some(Leadership { first: last, .. }) = list.last() {
+            let first = leadership.first;
+            debug_assert!(first.term > last.term, "the leadership at {first} follows {last}");
+        }
         list.push(leadership);
         list.drain(..list.len().saturating_sub(LEADERSHIPS_MAX));
     }

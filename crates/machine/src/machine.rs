@@ -245,7 +245,9 @@ impl Machine {
             self.suspended = Some(entry);
             return Ok(Applying::Suspended(revision));
         }
-        self.state.applied = Some(position);
+        let before = self.state.applied.replace(position);
+        let expected = before.map_or(0, |before| before.index + 1);
+        assert_eq!(position.index, expected, "nothing is applied while an entry is suspended");
         Ok(Applying::Done(entry.cursor.outcomes))
     }
 
@@ -270,6 +272,9 @@ impl Machine {
         if self.stopped || self.is_suspended() || self.state.applied == self.published.position {
             return;
         }
+        let applied = self.state.applied.map(|position| position.index);
+        let published = self.published.position.map(|position| position.index);
+        assert!(applied > published, "index {applied:?} is published after {published:?}");
         self.published = Published::of(&mut self.state);
         // Before the keys: whoever sees a key is checked against the auth state under which it was written, or newer ones.
         self.reader.auth().publish(&self.state.auth);
@@ -291,6 +296,7 @@ impl Machine {
     pub fn checkpoint(&mut self, wake: Wake) -> Option<PendingCheckpoint> {
         let Published { position, metadata, auth } = self.published.clone();
         let position = position.filter(|_| !self.stopped)?;
+        self.state.assert_cached_encoding_is_current();
         let state = metadata.encode();
         let leases = self.reader.leases();
         let contents = Contents { position, state, leases, auth };

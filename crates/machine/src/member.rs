@@ -101,7 +101,8 @@ impl Members {
             return Err(CommandError::LastVoter);
         }
         Arc::make_mut(&mut self.current).remove(index);
-        Arc::make_mut(&mut self.removed).insert(id);
+        let was_unused = Arc::make_mut(&mut self.removed).insert(id);
+        assert!(was_unused, "member {id} was both current and removed");
         Ok(())
     }
 

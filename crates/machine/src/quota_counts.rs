@@ -113,7 +113,8 @@ impl QuotaCounts {
             }
         }
         self.link();
-        assert_eq!(self.counts.len(), quotas.iter().len(), "each quota has one count");
+        let counted = self.counts.iter().map(|count| &count.prefix);
+        assert!(counted.eq(quotas.iter().map(|(prefix, _)| prefix)), "each quota has its count");
         Ok(true)
     }
 

@@ -164,6 +164,13 @@ impl State {
         Metadata { settled: self.settled.clone(), applied, lease_index, second }
     }
 
+    /// Panics if the metadata was changed without a call of [`State::touch`].
+    pub(crate) fn assert_cached_encoding_is_current(&self) {
+        let is_current =
+            self.settled.is_empty() || self.settled == self.to_settled().encode_to_vec();
+        assert!(is_current, "the metadata at {:?} differs from its encoding", self.applied);
+    }
+
     pub(crate) fn encode(&mut self) -> Bytes {
         self.metadata().encode()
     }

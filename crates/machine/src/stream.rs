@@ -86,6 +86,7 @@ impl<R: Read> Chunks<R> {
         let next_start = records.last().filter(|_| has_more).map(|last| key_after(last.key()));
         let kvs = range::key_values(&self.view, records, &self.request)?;
         self.sent_count += kvs.len();
+        assert!(self.sent_count <= self.limit, "{} keys of {}", self.sent_count, self.limit);
         let mut chunk = RangeResponse { kvs, ..RangeResponse::default() };
         if chunk.encoded_len() < self.chunk_bytes / 2 {
             self.chunk_keys = self.chunk_keys.saturating_mul(2);

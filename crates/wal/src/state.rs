@@ -79,7 +79,10 @@ impl State {
     pub fn assert_unsynced_entries_are_in_tail(&self) {
         let next_index = self.log_state.next_index();
         let durable_end = self.durable_end;
-        assert!(durable_end <= next_index, "synced up to {durable_end}, submitted up to {next_index}");
+        assert!(
+            durable_end <= next_index,
+            "synced up to {durable_end}, submitted up to {next_index}"
+        );
         let purged_end = self.log_state.purged.map_or(0, |purged| purged.index + 1);
         let first_unsynced = durable_end.max(purged_end).min(next_index);
         let first = self.tail.first().unwrap_or(next_index);

@@ -248,7 +248,11 @@ impl Writer {
         let start = self.offset;
         let end = self.encoder.offset();
         // The checksums of the records include their offsets.
-        assert_eq!(end - self.encoder.bytes(), start, "a batch is written where it was encoded for");
+        assert_eq!(
+            end - self.encoder.bytes(),
+            start,
+            "a batch is written where it was encoded for"
+        );
         // Units without a record, such as an empty append, count as synced, because everything before them is.
         let synced = self.encoder.records() > 0;
         if synced {
