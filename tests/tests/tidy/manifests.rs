@@ -43,6 +43,7 @@ const SERVER: &[&str] = &[
     "hyper",
     "hyper-util",
     "indicatif",
+    "jiff",
     "libc",
     "pem",
     "percent-encoding",
@@ -69,6 +70,7 @@ const CLIENT: &[&str] = &[
     "http",
     "hyper",
     "hyper-util",
+    "jiff",
     "rand",
     "rustix",
     "serde",
@@ -104,7 +106,7 @@ const TESTING: &[&str] = &[
 
 /// Every package of the workspace, lowest first.
 const PACKAGES: &[Package] = &[
-    Package { folder: "crates/types", workspace: &[], layers: &[CORE] },
+    Package { folder: "crates/types", workspace: &[], layers: &[CORE, &["encoding_rs"]] },
     Package { folder: "crates/random", workspace: &[], layers: &[] },
     Package {
         folder: "crates/profile",
@@ -170,7 +172,7 @@ const PACKAGES: &[Package] = &[
         layers: &[
             CORE,
             RUNTIME,
-            &["age", "chrono", "object_store", "prost", "sha2", "tempfile", "zstd"],
+            &["age", "chrono", "jiff", "object_store", "prost", "sha2", "tempfile", "zstd"],
             &["async-trait", "http", "http-body", "humantime", "reqwest", "serde_json"],
         ],
     },
@@ -198,6 +200,7 @@ const PACKAGES: &[Package] = &[
             CORE,
             RUNTIME,
             &["aws-lc-rs", "hickory-resolver", "libc", "prost", "rustix", "socket2"],
+            &["http", "http-body-util", "hyper", "hyper-util"],
         ],
     },
     Package {
