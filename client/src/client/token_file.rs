@@ -79,6 +79,6 @@ fn read(path: &Path) -> io::Result<Token> {
     if content.len() as u64 > FILE_BYTES_MAX {
         return Err(io::Error::other(format!("it is longer than {FILE_BYTES_MAX} bytes")));
     }
-    let token = to_metadata(decode_text(&content).trim());
+    let token = to_metadata(decode_text(&content)?.trim());
     token.ok_or_else(|| io::Error::other("it must hold one token, on one line and without spaces"))
 }

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use age::{Encryptor, pq, x25519};
+use kvorum_types::decode_text;
 use sha2::{Digest, Sha256};
 
 use crate::error::Error;
@@ -84,7 +85,8 @@ impl Identities {
             Error::Setting(format!("cannot use the identity file {}: {what}", path.display()))
         };
         let bytes = std::fs::read(path).map_err(|error| refuse(error.to_string()))?;
-        Identities::parse(&String::from_utf8_lossy(&bytes)).map_err(refuse)
+        let text = decode_text(&bytes).map_err(|error| refuse(error.to_string()))?;
+        Identities::parse(&text).map_err(refuse)
     }
 
     /// True if these keys can read what is encrypted to the recipients.
@@ -94,7 +96,7 @@ impl Identities {
 
     /// Reads the content of such a file.
     pub fn parse(text: &str) -> Result<Identities, String> {
-        let lines = (1..).zip(text.trim_start_matches('\u{feff}').lines().map(str::trim));
+        let lines = (1..).zip(text.lines().map(str::trim));
         let keys = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
         let keys = keys.map(|(number, line)| {
             identity(line).ok_or_else(|| format!("line {number} is no AGE-SECRET-KEY-..."))
@@ -120,13 +122,9 @@ mod tests {
     fn a_key_file_works_however_it_was_saved_and_no_error_shows_a_key() {
         let key = x25519::Identity::generate().to_string();
         let key = key.expose_secret();
-        assert_eq!(
-            Identities::parse(&format!("\u{feff}# created\r\n{key} \r\n\r\n{key}"))
-                .unwrap()
-                .keys
-                .len(),
-            2
-        );
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, format!("\u{feff}# created\r\n{key} \r\n\r\n{key}")).unwrap();
+        assert_eq!(Identities::read(file.path()).unwrap().keys.len(), 2);
         assert_eq!(
             Identities::parse(&format!("#\n{key}X")).err().unwrap(),
             "line 2 is no AGE-SECRET-KEY-..."

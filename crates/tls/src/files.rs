@@ -67,15 +67,15 @@ impl File {
     /// The first private key. As in Go, its content decides its format, because some tools write the wrong label.
     pub(crate) fn key(&self) -> Result<PrivateKeyDer<'static>, TlsError> {
         // The library skips blocks whose label it does not know.
-        let text = String::from_utf8_lossy(&self.bytes);
-        let lines =
-            text.lines().map(|line| match line.trim_end().strip_suffix(" PRIVATE KEY-----") {
-                Some(start) if start.starts_with("-----BEGIN") => "-----BEGIN PRIVATE KEY-----",
-                Some(start) if start.starts_with("-----END") => "-----END PRIVATE KEY-----",
+        let lines = self.bytes.split(|byte| *byte == b'\n').map(|line| -> &[u8] {
+            match line.trim_ascii_end().strip_suffix(b" PRIVATE KEY-----") {
+                Some(start) if start.starts_with(b"-----BEGIN") => b"-----BEGIN PRIVATE KEY-----",
+                Some(start) if start.starts_with(b"-----END") => b"-----END PRIVATE KEY-----",
                 _ => line,
-            });
-        let text = lines.collect::<Vec<_>>().join("\n");
-        let block = PrivateKeyDer::from_pem_slice(text.as_bytes()).ok();
+            }
+        });
+        let relabelled = lines.collect::<Vec<_>>().join(&b'\n');
+        let block = PrivateKeyDer::from_pem_slice(&relabelled).ok();
         let key = block.and_then(|block| PrivateKeyDer::try_from(block.secret_der().to_vec()).ok());
         key.ok_or_else(|| TlsError::NoKey { path: self.path.clone() })
     }

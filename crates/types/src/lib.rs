@@ -18,5 +18,5 @@ pub use id::{ClusterId, Incarnation, LeaseId, MemberId};
 pub use position::{Position, REVISION_BYTES, Revision};
 pub use range::{KeyRange, RangeEnd, key_after};
 pub use size::{BadSize, parse_size};
-pub use text::decode_text;
+pub use text::{BadEncoding, decode_text};
 pub use usage::{NamedUsage, Usage, UsageCounter, UsageSummary};

@@ -1,17 +1,32 @@
 //! The text of a file, however an editor or a shell has saved it.
 
-/// Decodes UTF-8, or UTF-16 with a byte order mark, which is what Windows PowerShell writes for `command > file`. The mark is
-/// dropped, and invalid bytes become U+FFFD.
-pub fn decode_text(bytes: &[u8]) -> String {
-    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = bytes.as_chunks().0.iter().copied().map(unit).collect();
-        String::from_utf16_lossy(&units)
-    };
-    match bytes {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => String::from_utf8_lossy(rest).into_owned(),
+use std::io;
+
+use encoding_rs::UTF_8;
+
+/// The error for bytes that are not text. It quotes none of them, because the file may hold a secret.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
+#[error("line {line} is not in UTF-8: save the file in UTF-8")]
+pub struct BadEncoding {
+    /// The first line that cannot be decoded, from 1.
+    pub line: usize,
+}
+
+impl From<BadEncoding> for io::Error {
+    fn from(error: BadEncoding) -> io::Error {
+        io::Error::new(io::ErrorKind::InvalidData, error)
     }
+}
+
+/// Decodes UTF-8, or UTF-16 with a byte order mark, which is what Windows PowerShell writes for `command > file`. The mark is
+/// dropped. Invalid bytes are an error, because replacing them would turn different passwords into the same one.
+pub fn decode_text(bytes: &[u8]) -> Result<String, BadEncoding> {
+    let (text, _, has_replacements) = UTF_8.decode(bytes);
+    if has_replacements {
+        let valid = text.chars().take_while(|character| *character != char::REPLACEMENT_CHARACTER);
+        return Err(BadEncoding { line: 1 + valid.filter(|character| *character == '\n').count() });
+    }
+    Ok(text.into_owned())
 }
 
 #[cfg(test)]
@@ -21,7 +36,17 @@ mod tests {
     #[test]
     fn every_encoding_gives_the_same_text() {
         for saved in [&b"a\n"[..], b"\xef\xbb\xbfa\n", b"\xff\xfea\0\n\0", b"\xfe\xff\0a\0\n"] {
-            assert_eq!(decode_text(saved), "a\n", "{saved:?}");
+            assert_eq!(decode_text(saved).as_deref(), Ok("a\n"), "{saved:?}");
+        }
+    }
+
+    #[test]
+    fn invalid_bytes_are_refused_with_their_line() {
+        let latin1 = b"a\np\xe4ss\n";
+        let half_a_unit = b"\xff\xfea\0\n\0b";
+        let lone_surrogate = b"\xfe\xff\0a\0\n\xd8\0\0\n";
+        for saved in [&latin1[..], half_a_unit, lone_surrogate] {
+            assert_eq!(decode_text(saved), Err(BadEncoding { line: 2 }), "{saved:?}");
         }
     }
 }

@@ -271,7 +271,7 @@ fn join_credentials(config: &MemberConfig) -> Result<Option<Arc<JoinCredentials>
     Ok(Some(Arc::new(JoinCredentials::new(token, secret.as_deref()))))
 }
 
-/// The secret in a file, without what an editor puts around it.
+/// The secret in a file, without what an editor puts around it. It is not decoded as text, because it may be any bytes.
 fn secret_in(bytes: &[u8]) -> io::Result<Vec<u8>> {
     let secret = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes).trim_ascii();
     match secret.len() >= SECRET_BYTES_MIN {

@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 
 use kvorum_peer::url::ServerUrl;
 use kvorum_tls::{KeyPair, Settings as TlsSettings};
+use kvorum_types::decode_text;
 
 use super::migrate::{self, ConvertArguments, USAGE};
 use crate::config::error::{BadValue, ConfigError, SecurityError};
@@ -263,8 +264,9 @@ pub(super) fn read_user(text: &str, file: Option<&Path>) -> Result<SourceUser, C
     let (name, password) = match (text.split_once(':'), file) {
         (Some((name, password)), None) => (name, password.to_owned()),
         (None, Some(file)) => {
-            let unreadable = |_| ConfigError::Usage("--password-file cannot be read as a text");
-            let password = std::fs::read_to_string(file).map_err(unreadable)?;
+            let password = std::fs::read(file).ok().and_then(|bytes| decode_text(&bytes).ok());
+            let password =
+                password.ok_or(ConfigError::Usage("--password-file cannot be read as a text"))?;
             (text, password.trim_end_matches(['\r', '\n']).to_owned())
         }
         _ => {
@@ -301,6 +303,20 @@ mod tests {
         assert_eq!((user.name.as_str(), user.password.as_str()), ("root", "a:b"));
         assert!(!format!("{user:?}").contains("a:b"));
         assert_eq!(rest, ["--data-dir", "new", "--listen-client-urls", "http://127.0.0.1:1"]);
+    }
+
+    /// Regression: the byte order mark became part of the password.
+    #[test]
+    fn a_password_file_may_have_a_byte_order_mark() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let password = |saved: &[u8]| {
+            std::fs::write(&file, saved).unwrap();
+            read_user("root", Some(file.path())).map(|user| user.password)
+        };
+        for saved in [&b"pw\n"[..], b"\xef\xbb\xbfpw\r\n", b"\xff\xfep\0w\0\r\0\n\0"] {
+            assert_eq!(password(saved).unwrap(), "pw", "{saved:?}");
+        }
+        assert!(password(b"p\xe4ss\n").is_err());
     }
 
     #[test]

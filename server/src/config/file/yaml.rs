@@ -14,6 +14,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::iter::from_fn;
 
+use kvorum_types::decode_text;
 use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, StrInput};
 
 /// Maximum size of the settings with all aliases resolved. A short file can repeat a long value many times.
@@ -77,9 +78,6 @@ pub enum Fault {
     /// An alias within the value that it refers to.
     #[error("an alias cannot stand within the value that it refers to")]
     Alias,
-    /// Never returned: a number with a leading zero is read as octal, with a warning.
-    #[error("the number {0} has a leading zero, which some read as octal: leave it out")]
-    Octal(String),
     /// Quotation marks of a word processor, which are part of the value in YAML.
     #[error("the value begins with a typographic quotation mark: use \" or ', or none")]
     Quotes,
@@ -90,33 +88,13 @@ pub enum Fault {
 
 /// Decodes the bytes of the file. Line ends become `\n`.
 pub(crate) fn decode(bytes: &[u8]) -> Result<String, (usize, Fault)> {
-    let wide = |bytes: &[u8], from_bytes: fn([u8; 2]) -> u16| {
-        let units = bytes.chunks(2).map(|pair| match pair {
-            [first, second] => from_bytes([*first, *second]),
-            _ => 0xd800,
-        });
-        let read = char::decode_utf16(units).collect::<Result<String, _>>();
-        read.map_err(|_| (1, Fault::Encoding))
-    };
-    let text = match bytes {
-        [0xef, 0xbb, 0xbf, rest @ ..] => utf8(rest)?,
-        [0xff, 0xfe, rest @ ..] => wide(rest, u16::from_le_bytes)?,
-        [0xfe, 0xff, rest @ ..] => wide(rest, u16::from_be_bytes)?,
-        _ => utf8(bytes)?,
-    };
-    Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
-}
-
-fn utf8(bytes: &[u8]) -> Result<String, (usize, Fault)> {
-    // UTF-16 without a mark is valid UTF-8 with zeros in it.
-    let end = str::from_utf8(bytes).map_or_else(|error| error.valid_up_to(), str::len);
-    let end = bytes.iter().position(|byte| *byte == 0).map_or(end, |zero| zero.min(end));
-    let (read, rest) = bytes.split_at(end);
-    if rest.is_empty() {
-        return Ok(String::from_utf8_lossy(read).into_owned());
+    let text = decode_text(bytes).map_err(|error| (error.line, Fault::Encoding))?;
+    let text = text.replace("\r\n", "\n").replace('\r', "\n");
+    // YAML forbids NUL. The parser takes it for the end of the file, and would ignore all later settings.
+    match (1..).zip(text.lines()).find(|(_, content)| content.contains('\0')) {
+        Some((line, _)) => Err((line, Fault::Encoding)),
+        None => Ok(text),
     }
-    let line = 1 + read.iter().filter(|byte| **byte == b'\n').count();
-    Err((line, Fault::Encoding))
 }
 
 /// Reads the values of the first document. An error has its line.

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::fs;
 
+use kvorum_types::decode_text;
+
 use super::refusal::PackagingError;
 use crate::config::flags::settings::sets_flag;
 
@@ -22,11 +24,12 @@ pub(super) fn read_files(environment: &mut BTreeMap<String, String>) -> Result<(
         if file.is_empty() || sets_flag(&variable) || !(sets_flag(target) || target == ALLOW_NONE) {
             continue;
         }
-        let value = fs::read_to_string(&file).map_err(|error| PackagingError::UnreadableFile {
+        let value = fs::read(&file).and_then(|bytes| Ok(decode_text(&bytes)?));
+        let value = value.map_err(|error| PackagingError::UnreadableFile {
             variable: variable.clone(),
             reason: format!("{file}: {error}"),
         })?;
-        let value = value.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
+        let value = value.trim_end_matches(['\r', '\n']);
         environment.insert(target.to_owned(), value.to_owned());
         environment.remove(&variable);
     }

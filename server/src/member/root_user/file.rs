@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use kvorum_types::decode_text;
 use tokio::task::spawn_blocking;
 use tracing::warn;
 
@@ -28,8 +29,7 @@ impl PasswordFile {
             if let Some(secret) = &options.root_password {
                 let invalid =
                     ConfigError::Usage("ETCD_ROOT_PASSWORD needs one line of 1 to 72 bytes");
-                let password = password_in(&String::from_utf8_lossy(secret.reveal()));
-                let password = password.map_err(|_| invalid)?;
+                let password = password_in(secret.reveal()).map_err(|_| invalid)?;
                 return Ok(Some(PasswordFile { path: None, password, is_unreadable: false }));
             }
             return match options.reset_root_password_at {
@@ -66,12 +66,13 @@ impl PasswordFile {
 }
 
 fn read(path: &Path) -> io::Result<String> {
-    password_in(&fs::read_to_string(path)?)
+    password_in(&fs::read(path)?)
 }
 
 /// The password in a file, without a byte order mark or trailing line breaks.
-fn password_in(text: &str) -> io::Result<String> {
-    let password = text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
+fn password_in(bytes: &[u8]) -> io::Result<String> {
+    let text = decode_text(bytes)?;
+    let password = text.trim_end_matches(['\r', '\n']);
     match (1..=PASSWORD_BYTES_MAX).contains(&password.len()) && !password.contains('\n') {
         true => Ok(password.to_owned()),
         false => Err(io::Error::other(format!(
@@ -87,10 +88,11 @@ mod tests {
     #[test]
     fn a_password_is_the_same_however_its_file_was_saved() {
         for saved in ["a b ", "a b \n", "\u{feff}a b \r\n\r\n"] {
-            assert_eq!(password_in(saved).unwrap(), "a b ");
+            assert_eq!(password_in(saved.as_bytes()).unwrap(), "a b ");
         }
         for saved in ["", "\n", "a\nb", &"a".repeat(73)] {
-            assert!(password_in(saved).is_err(), "{saved:?}");
+            assert!(password_in(saved.as_bytes()).is_err(), "{saved:?}");
         }
+        assert!(password_in(b"p\xe4ss").is_err());
     }
 }

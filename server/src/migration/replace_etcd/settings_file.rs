@@ -10,6 +10,7 @@ use std::path::Path;
 
 use kvorum_client::secrets::REDACTED;
 use kvorum_disk::{RealDisk, write_atomically};
+use kvorum_types::decode_text;
 
 use super::Failure;
 use super::systemctl::{KVORUM, Unit};
@@ -39,7 +40,7 @@ impl SettingsFile {
             )
             .into());
         }
-        match fs::read_to_string(PATH) {
+        match fs::read(PATH).and_then(|bytes| Ok(decode_text(&bytes)?)) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(SettingsFile(String::new())),
             read => Ok(SettingsFile(read.map_err(|error| format!("{PATH}: {error}"))?)),
         }
@@ -106,8 +107,7 @@ impl SettingsFile {
     }
 
     fn variables(&self) -> BTreeMap<String, String> {
-        let text = self.0.trim_start_matches('\u{feff}').replace("\r\n", "\n");
-        let mut lines = text.lines().map(str::trim);
+        let mut lines = self.0.lines().map(str::trim);
         let mut variables = BTreeMap::new();
         while let Some(line) = lines.next() {
             let Some((name, value)) =

@@ -82,7 +82,7 @@ enum KeyFault {
 impl KeySet {
     /// Parses the content of a file: a set, or a single key. The result has at least one key.
     pub(super) fn parse(bytes: &[u8]) -> Result<KeySet, JwksError> {
-        let text = decode_text(bytes);
+        let text = decode_text(bytes).map_err(|error| JwksError::Json(error.to_string()))?;
         let document: Value = match text.trim() {
             "" => return Err(JwksError::Empty),
             text if text.starts_with("-----BEGIN") => return Err(JwksError::Pem),
