@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::{BufMut, BytesMut};
 use http::{Request, StatusCode};
+use kvorum_types::without_scheme;
 
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -36,8 +37,7 @@ pub async fn fetch(client: &Client, endpoint: &str) -> Result<Page, String> {
 
 /// Host and port of an endpoint.
 fn authority(endpoint: &str) -> &str {
-    let rest = endpoint.split_once("://").map_or(endpoint, |(_, rest)| rest);
-    rest.trim_end_matches('/')
+    without_scheme(endpoint).trim_end_matches('/')
 }
 
 async fn over_http1(authority: &str) -> Result<BytesMut, String> {

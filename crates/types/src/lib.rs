@@ -1,5 +1,5 @@
 //! Internal to kvorum: basic types shared by all crates, such as ids, revisions, key ranges, log positions, sums of usage,
-//! a cursor that never reads past the end of its bytes, parsers for the durations and sizes of flags, and a decoder for text files.
+//! a cursor that never reads past the end of its bytes, parsers for the durations, sizes and URLs of flags, and a decoder for text files.
 //!
 //! This crate must never hold policy: no limits, no defaults, no input or output, no time.
 
@@ -10,6 +10,7 @@ mod position;
 mod range;
 mod size;
 mod text;
+mod url;
 mod usage;
 
 pub use cursor::{ByteCursor, UnexpectedEnd};
@@ -19,4 +20,5 @@ pub use position::{Position, REVISION_BYTES, Revision};
 pub use range::{KeyRange, RangeEnd, key_after};
 pub use size::{BadSize, parse_size};
 pub use text::{BadEncoding, decode_text};
+pub use url::{Address, Scheme, ServerUrl, UrlError, without_scheme};
 pub use usage::{NamedUsage, Usage, UsageCounter, UsageSummary};

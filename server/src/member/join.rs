@@ -3,6 +3,7 @@
 //! The operator has added the member first (`member add`), and lists all members, including this one. The member does not
 //! know its id, because the cluster chose it, and finds itself by its peer URLs. It is refused if the two lists differ.
 
+use kvorum_peer::url::have_same_addresses;
 use kvorum_proto::peer::DiscoveredMember;
 use kvorum_types::MemberId;
 
@@ -101,7 +102,7 @@ fn is_at(member: &DiscoveredMember, listed: &[ServerUrl]) -> bool {
     let urls = member.peer_urls.iter().map(|url| url.parse()).collect::<Result<Vec<_>, _>>();
     urls.is_ok_and(|mut urls| {
         urls.sort();
-        ServerUrl::are_same(listed, &urls)
+        have_same_addresses(listed, &urls)
     })
 }
 

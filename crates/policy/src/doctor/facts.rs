@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use kvorum_proto::peer::{
     CatchUp, ClusterView, MemberView, Progress, RaftState, Report, WitnessState,
 };
+use kvorum_types::without_scheme;
 
 use crate::doctor::member::{Member, State};
 
@@ -370,5 +371,5 @@ fn state_by_reply(row: &MemberView, view: &ClusterView, reply: &Reply) -> Option
 }
 
 fn address(url: &str) -> &str {
-    url.split_once("://").map_or(url, |(_, rest)| rest).trim_end_matches('/')
+    without_scheme(url).trim_end_matches('/')
 }

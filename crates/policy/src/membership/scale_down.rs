@@ -11,7 +11,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use kvorum_types::MemberId;
+use kvorum_types::{MemberId, without_scheme};
 
 use super::Member;
 
@@ -88,7 +88,7 @@ impl Scale {
 /// The name of a listed member's pod. One that has joined has no name until it starts, but its host has the name of its pod.
 fn pod_name(member: &Member) -> &str {
     let url = member.peer_urls.first();
-    let host = url.and_then(|url| url.split_once("://")?.1.split(['.', ':']).next());
+    let host = url.and_then(|url| without_scheme(url).split(['.', ':']).next());
     host.filter(|_| member.name.is_empty()).unwrap_or(&member.name)
 }
 

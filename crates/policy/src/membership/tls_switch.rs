@@ -15,7 +15,7 @@
 
 use std::fmt;
 
-use kvorum_types::MemberId;
+use kvorum_types::{MemberId, without_scheme};
 
 /// The use of TLS between one member and its peers.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -101,17 +101,13 @@ pub fn with_tls(url: &str) -> Option<String> {
 pub fn callable(mode: TlsMode, urls: Vec<String>) -> Vec<String> {
     let mut callable: Vec<String> = Vec::new();
     for url in urls {
-        let is_tls_twin = |other: &String| is_tls(other) && address_of(other) == address_of(&url);
+        let is_tls_twin =
+            |other: &String| is_tls(other) && without_scheme(other) == without_scheme(&url);
         if mode != TlsMode::Required || !callable.iter().any(is_tls_twin) {
             callable.push(url);
         }
     }
     callable
-}
-
-/// A URL without its scheme. It stays the same when TLS is switched on.
-pub fn address_of(url: &str) -> &str {
-    url.split_once("://").map_or(url, |(_, address)| address)
 }
 
 fn is_tls(url: &str) -> bool {

@@ -1,7 +1,7 @@
 //! Settings for the first start of a member: how it creates a cluster, or joins one.
 
 use kvorum_consensus::{Identity, InitialMember};
-use kvorum_peer::url::ServerUrl;
+use kvorum_peer::url::{ServerUrl, have_same_addresses};
 
 use super::initial_cluster::{InitialCluster, pairs};
 use crate::config::error::{BadValue, ConfigError};
@@ -139,7 +139,7 @@ pub(super) fn check_advertised(
     listed: &[ServerUrl],
     advertised: &[ServerUrl],
 ) -> Result<(), ConfigError> {
-    if ServerUrl::are_same(listed, advertised) {
+    if have_same_addresses(listed, advertised) {
         return Ok(());
     }
     let missing_from = |these: &[ServerUrl], those: &[ServerUrl]| -> Vec<ServerUrl> {

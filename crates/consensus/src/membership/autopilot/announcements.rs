@@ -15,10 +15,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use kvorum_policy::membership::tls_switch::address_of;
 use kvorum_proto::peer::join_reply::Outcome;
 use kvorum_proto::peer::{FormerIdentity, JoinDeferral, Newcomer};
-use kvorum_types::MemberId;
+use kvorum_types::{MemberId, without_scheme};
 use parking_lot::Mutex;
 
 use super::Pilot;
@@ -56,8 +55,9 @@ impl KnownUrls {
                 continue;
             }
             // A member that has switched TLS on or off has not left its address.
-            let is_superseded =
-                |old: &&mut String| address_of(old) == address_of(url) && !present.contains(old);
+            let is_superseded = |old: &&mut String| {
+                without_scheme(old) == without_scheme(url) && !present.contains(old)
+            };
             match self.urls.iter_mut().find(is_superseded) {
                 Some(old) => old.clone_from(url),
                 None => self.urls.push(url.clone()),
@@ -192,8 +192,8 @@ fn targets(known: &KnownUrls, autopilot: &Autopilot, answering: &[String]) -> BT
     let listed = autopilot.listed.values().flatten().filter(|_| !known.is_forced);
     // The settings may still list a member with the scheme that it had before TLS was switched on or off.
     let taken: Vec<&str> =
-        autopilot.peer_urls.iter().chain(answering).map(|url| address_of(url)).collect();
-    let is_unresponsive = |url: &&String| !taken.contains(&address_of(url));
+        autopilot.peer_urls.iter().chain(answering).map(|url| without_scheme(url)).collect();
+    let is_unresponsive = |url: &&String| !taken.contains(&without_scheme(url));
     known.urls.iter().chain(listed).filter(is_unresponsive).cloned().collect()
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_policy::witness::is_useful;
-use kvorum_types::MemberId;
+use kvorum_types::{MemberId, without_scheme};
 use kvorum_witness::{Refusal, WitnessId};
 
 use super::WitnessTasks;
@@ -117,7 +117,8 @@ impl<E: Environment> WitnessTasks<E> {
     fn ban(&self) -> Option<Fault> {
         let stored = self.raft.peers.addresses.of(self.raft.id);
         let own = self.raft.settings.own_urls();
-        let is_own = |url: &String| own.iter().any(|own| address(own) == address(url));
+        let is_own =
+            |url: &String| own.iter().any(|own| without_scheme(own) == without_scheme(url));
         if !own.is_empty() && !stored.iter().all(is_own) {
             return Some(Fault::Moved);
         }
@@ -200,9 +201,4 @@ impl<E: Environment> WitnessTasks<E> {
             "this member's disk lacks {lacked}, which the witness knows of: start the other members, or restore the newer disk"
         ))
     }
-}
-
-/// A URL without its scheme, which changes in a switch to TLS.
-fn address(url: &str) -> &str {
-    url.split_once("://").map_or(url, |(_, address)| address)
 }
