@@ -2,7 +2,7 @@
 //!
 //! | setting | fields |
 //! |---|---|
-//! | none | `timestamp`, `level` in capitals, `message`, the event's own, `target`; then those of etcd: `ts`, `caller`, `msg` |
+//! | none | `timestamp`, `level` in capitals, `message`, the event's own, `target`, within a span `span` and `spans`; then those of etcd: `ts`, `caller`, `msg` |
 //! | `--logger=zap` | `level`, `ts`, `caller`, `msg`, the event's own, as etcd writes them |
 //!
 //! Programs that read either kind of line find the fields that they know. An event's field that has one of these names,
@@ -10,13 +10,13 @@
 
 use std::fmt::{self, Debug, Write};
 
-use serde_json::Value;
+use serde_json::{Map, Value};
 use tracing::field::{Field, Visit};
 use tracing::{Event, Metadata, Subscriber};
-use tracing_subscriber::fmt::format::{Format, Json, Writer};
+use tracing_subscriber::fmt::format::{JsonFields, Writer};
 use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
-use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
-use tracing_subscriber::registry::LookupSpan;
+use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields, FormattedFields};
+use tracing_subscriber::registry::{LookupSpan, SpanRef};
 
 /// Name of the field that holds an event's message.
 const MESSAGE: &str = "message";
@@ -26,34 +26,33 @@ const RESERVED: [&str; 9] =
     ["timestamp", "level", MESSAGE, "target", "span", "spans", "ts", "caller", "msg"];
 
 /// Writes kvorum's fields, followed by etcd's.
-pub(super) struct BothFields(pub(super) Format<Json>);
+pub(super) struct BothFields;
 
-impl<S, N> FormatEvent<S, N> for BothFields
+impl<S> FormatEvent<S, JsonFields> for BothFields
 where
     S: Subscriber + for<'a> LookupSpan<'a>,
-    N: for<'a> FormatFields<'a> + 'static,
 {
     fn format_event(
         &self,
-        context: &FmtContext<'_, S, N>,
+        context: &FmtContext<'_, S, JsonFields>,
         mut writer: Writer<'_>,
         event: &Event<'_>,
     ) -> fmt::Result {
-        let mut line = String::new();
-        self.0.format_event(context, Writer::new(&mut line), event)?;
-        let fields = line.trim_end().strip_suffix('}').ok_or(fmt::Error)?;
-        // Both times are the same one.
-        let time = fields.strip_prefix("{\"timestamp\":\"").and_then(|rest| rest.split_once('"'));
-        let (time, _) = time.unwrap_or_default();
-        // The library cannot rename the event's fields, so only what follows them is taken from its line.
+        let mut time = String::new();
+        SystemTime.format_time(&mut Writer::new(&mut time))?;
         let metadata = event.metadata();
-        let target = format!(",\"target\":{}", Value::from(metadata.target()));
-        let (_, spans) = fields.rsplit_once(&target).unwrap_or_default();
+        let target = Value::from(metadata.target());
         let caller = Value::from(caller(metadata));
         let EtcdFields { message, others } = EtcdFields::of(event);
         let message = Value::from(message);
         write!(writer, "{{\"timestamp\":\"{time}\",\"level\":\"{}\"", metadata.level())?;
-        write!(writer, ",\"message\":{message}{others}{target}{spans}")?;
+        write!(writer, ",\"message\":{message}{others},\"target\":{target}")?;
+        let scope = context.event_scope().into_iter().flat_map(|scope| scope.from_root());
+        let spans: Vec<Value> = scope.map(|span| span_object(&span)).collect();
+        if let Some(innermost) = spans.last() {
+            write!(writer, ",\"span\":{innermost}")?;
+            write!(writer, ",\"spans\":{}", Value::Array(spans))?;
+        }
         writeln!(writer, ",\"ts\":\"{time}\",\"caller\":{caller},\"msg\":{message}}}")
     }
 }
@@ -81,6 +80,16 @@ where
         let message = Value::from(message);
         writeln!(writer, "\",\"caller\":{caller},\"msg\":{message}{others}}}")
     }
+}
+
+/// The name and the fields of a span. Only libraries have spans.
+fn span_object<'a, S: LookupSpan<'a>>(span: &SpanRef<'a, S>) -> Value {
+    let extensions = span.extensions();
+    let fields = extensions.get::<FormattedFields<JsonFields>>();
+    let mut object: Map<String, Value> =
+        fields.and_then(|fields| serde_json::from_str(fields).ok()).unwrap_or_default();
+    object.insert("name".to_owned(), span.name().into());
+    Value::Object(object)
 }
 
 /// The location in the source, with its folder: `grpc/kv.rs:12`.
@@ -192,10 +201,10 @@ mod tests {
     fn lines(log: fn()) -> [String; 2] {
         [true, false].map(|is_both| {
             let written = Written::default();
-            let layer = layer().with_writer(written.clone()).json().flatten_event(true);
+            let layer = layer().with_writer(written.clone()).fmt_fields(JsonFields::new());
             let layer = match is_both {
-                true => layer.map_event_format(BothFields).boxed(),
-                false => layer.map_event_format(|_| EtcdLines).boxed(),
+                true => layer.event_format(BothFields).boxed(),
+                false => layer.event_format(EtcdLines).boxed(),
             };
             with_default(tracing_subscriber::registry().with(layer), log);
             let bytes = written.0.lock().clone();
@@ -262,6 +271,17 @@ mod tests {
                 assert!(line[name] != 1 && line[format!("field_{name}")] == 1, "{name}: {line}");
             }
         }
-        assert_eq!(lines[0]["span"]["name"], "step");
+    }
+
+    #[test]
+    fn a_line_names_its_spans_from_the_outermost() {
+        let [both, _] = lines(|| {
+            let _outer = tracing::info_span!("outer", target = 1).entered();
+            let _inner = tracing::info_span!("inner").entered();
+            tracing::info!("text");
+        });
+        let line: Value = serde_json::from_str(&both).unwrap();
+        assert_eq!(line["span"], json!({"name": "inner"}));
+        assert_eq!(line["spans"], json!([{"name": "outer", "target": 1}, {"name": "inner"}]));
     }
 }

@@ -7,6 +7,7 @@ use std::{env, panic};
 use kvorum_peer::clock;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::filter::Targets;
+use tracing_subscriber::fmt::format::JsonFields;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, fmt};
@@ -48,14 +49,14 @@ pub(crate) fn start(config: &LogConfig) -> Result<(), OutputError> {
     let is_terminal = outputs.is_only_terminal;
     let has_colours = is_terminal && !refuses_colours();
     let text = || fmt::layer().with_ansi(has_colours).with_writer(outputs.clone()).compact();
-    let json = || fmt::layer().with_writer(outputs.clone()).json().flatten_event(true);
+    let json = || fmt::layer().with_writer(outputs.clone()).fmt_fields(JsonFields::new());
     let lines = match log.format {
         // The module that logs a line means nothing to a user, and pushes the message to the right.
         LogFormat::Console => {
             text().with_target(!is_terminal).with_thread_names(config.names_threads).boxed()
         }
-        LogFormat::Json if config.is_as_etcd => json().map_event_format(|_| EtcdLines).boxed(),
-        LogFormat::Json => json().map_event_format(BothFields).boxed(),
+        LogFormat::Json if config.is_as_etcd => json().event_format(EtcdLines).boxed(),
+        LogFormat::Json => json().event_format(BothFields).boxed(),
     };
     let subscriber = tracing_subscriber::registry().with(lines.with_filter(filter));
     // An embedding program may have installed its own subscriber, which stays.
