@@ -13,11 +13,19 @@ use std::io;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use bytes::Bytes;
+use futures_util::future;
+use http::Request;
+use http::header::HOST;
+use http_body_util::{BodyExt, Limited};
+use hyper::client::conn::http1;
+use hyper_util::rt::TokioIo;
 use kvorum_consensus::{PipeRx, PipeTx};
 use kvorum_pool::BufferPool;
 use kvorum_proto::peer::message::Body;
 use kvorum_proto::peer::{DiscoverReply, DiscoverRequest, JoinReply, Message, Newcomer};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use kvorum_types::without_scheme;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
 use tracing::debug;
 
@@ -29,13 +37,13 @@ use super::tls::PeerTls;
 use crate::pipe::{self, PeerRx, PeerTx, exchange, invalid, receive, send};
 use crate::step_limits::StepLimits;
 use crate::traffic::TrafficOf;
-use crate::url::ServerUrl;
+use crate::url::{Address, ServerUrl};
 
 /// The time that a member may take for its reply, in which it waits for a leader. A round trip comes on top of it.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(4);
 
 /// The most bytes that are read of etcd's answer with its version.
-const VERSION_BYTES_MAX: u64 = 4096;
+const VERSION_BYTES_MAX: usize = 4096;
 
 /// Sends the requests of a joining member, each on a connection of its own.
 pub struct DiscoveryClient<'a> {
@@ -70,18 +78,9 @@ impl DiscoveryClient<'_> {
     /// True if an etcd answers at the peer URL `url`. False proves nothing: that etcd may be slow, or cut off.
     pub async fn is_etcd(&self, url: &ServerUrl) -> bool {
         let asking = async {
-            let mut socket = dial(self.local_address, url, self.tls, self.limits()).await?;
-            socket.write_all(b"GET /version HTTP/1.0\r\n\r\n").await?;
-            socket.flush().await?;
-            let mut limited = socket.take(VERSION_BYTES_MAX);
-            let mut answer = Vec::new();
-            // etcd's peer port often keeps the connection open for seconds after its answer, so the end is not waited for.
-            while limited.read_buf(&mut answer).await? > 0 {
-                if String::from_utf8_lossy(&answer).contains("\"etcdserver\"") {
-                    return Ok::<_, io::Error>(true);
-                }
-            }
-            Ok(false)
+            let socket = dial(self.local_address, url, self.tls, self.limits()).await?;
+            let version = ask_version(socket, url).await?;
+            Ok::<_, io::Error>(String::from_utf8_lossy(&version).contains("\"etcdserver\""))
         };
         matches!(timeout(self.limits().handshake(), asking).await, Ok(Ok(true)))
     }
@@ -99,6 +98,28 @@ impl DiscoveryClient<'_> {
     fn limits(&self) -> StepLimits {
         StepLimits::new(self.election_timeout).for_joining()
     }
+}
+
+/// Requests the page `/version`, which etcd serves on its peer port.
+async fn ask_version(
+    socket: impl AsyncRead + AsyncWrite + Unpin,
+    url: &ServerUrl,
+) -> io::Result<Bytes> {
+    let host = match url.address() {
+        Address::Tcp { .. } => without_scheme(url.as_str()),
+        Address::Unix(_) => url.host(),
+    };
+    let request = Request::get("/version").header(HOST, host).body(String::new());
+    let request = request.map_err(io::Error::other)?;
+    let (mut sender, connection) =
+        http1::handshake(TokioIo::new(socket)).await.map_err(io::Error::other)?;
+    let asking = async move {
+        let response = sender.send_request(request).await.map_err(io::Error::other)?;
+        let body = Limited::new(response.into_body(), VERSION_BYTES_MAX).collect().await;
+        Ok(body.map_err(io::Error::other)?.to_bytes())
+    };
+    // The connection ends when the sender is dropped, and passes its errors to the request.
+    future::join(asking, connection).await.0
 }
 
 async fn within_limit<T>(

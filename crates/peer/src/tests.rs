@@ -336,7 +336,13 @@ async fn an_etcd_is_recognised_by_its_answer_although_it_keeps_the_connection_op
         let url = format!("http://{}", listener.local_addr().unwrap()).parse().unwrap();
         let answering = async {
             let (mut socket, _) = listener.accept().await.unwrap();
-            socket.write_all(format!("HTTP/1.0 200 OK\r\n\r\n{body}").as_bytes()).await.unwrap();
+            let mut request = Vec::new();
+            while !request.ends_with(b"\r\n\r\n") {
+                assert!(socket.read_buf(&mut request).await.unwrap() > 0);
+            }
+            assert!(request.starts_with(b"GET /version HTTP/1.1\r\nhost: 127.0.0.1:"));
+            let answer = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+            socket.write_all(answer.as_bytes()).await.unwrap();
             is_etcd.then_some(socket)
         };
         let (found, _open_socket) = tokio::join!(client.is_etcd(&url), answering);
