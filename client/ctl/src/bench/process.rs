@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use kvorum_client::platform::{own_cpu, process_usage};
+use kvorum_types::format_size;
 
 use crate::go::json::Object;
-use crate::go::size;
 
 /// Measures the resource usage of processes during a run.
 pub struct Meter {
@@ -82,7 +82,7 @@ impl Usage {
     pub fn server_lines(&self, cost: impl Fn(Duration) -> String) -> String {
         let line = |server: &ServerUsage| {
             let cpu = server.cpu.map_or("ended".into(), &cost);
-            let resident = size::format(server.resident_bytes);
+            let resident = format_size(server.resident_bytes);
             format!("\n{:9}pid {}: {cpu}, {resident}", "", server.pid)
         };
         self.servers.iter().map(line).collect()

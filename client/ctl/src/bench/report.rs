@@ -5,14 +5,15 @@ use std::io::{IsTerminal, Write as _};
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressStyle};
+use kvorum_types::format_size;
 
 use super::plan::{Kind, Plan};
 use super::process::Usage;
 use super::recorder::{Latency, Recorder};
 use super::throttle::Throttle;
 use crate::failure::{BAD_FEATURE, Failure, Result};
+use crate::go::duration;
 use crate::go::json::{Object, string};
-use crate::go::{duration, size};
 use crate::output::{Printer, terminal};
 
 /// Output format of a report.
@@ -99,7 +100,7 @@ impl Report {
             "pause",
             format!("{} at most without an answer", millis(self.recorder.longest_pause())),
         );
-        line("received", size::format(self.recorder.bytes_received()));
+        line("received", format_size(self.recorder.bytes_received()));
         line("errors", self.recorder.failed().to_string());
         for (error, count) in self.recorder.errors() {
             line("", format!("{count} x {error}"));
@@ -136,7 +137,7 @@ impl Report {
         let text = format!(
             "{:.1} us of processor time each, {} resident",
             self.micros_each(usage.server_cpu()),
-            size::format(usage.server_resident_bytes()),
+            format_size(usage.server_resident_bytes()),
         );
         text + &usage.server_lines(|cpu| format!("{:.1} us", self.micros_each(cpu)))
     }

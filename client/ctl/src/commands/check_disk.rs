@@ -9,6 +9,7 @@ use clap::{ArgMatches, Command};
 use indicatif::ProgressBar;
 use kvorum_client::admin::{CheckDiskResponse, UnmendedRecord};
 use kvorum_client::{Client, Error};
+use kvorum_types::format_size;
 use tokio::time::sleep;
 use tonic::Code;
 
@@ -17,7 +18,6 @@ use crate::failure::{BAD_FEATURE, ERROR, Failure, Result};
 use crate::flags;
 use crate::go::json::Object;
 use crate::go::quote::quoted;
-use crate::go::size;
 use crate::output::grid::counted;
 use crate::session::Session;
 
@@ -107,7 +107,7 @@ fn summary(endpoint: &str, report: &CheckDiskResponse) -> String {
             ("FAIL", format!("{corrupt}, {unmended_count} not repaired"))
         }
     };
-    let bytes = size::format(report.checked_bytes);
+    let bytes = format_size(report.checked_bytes);
     let mut text = format!("{result}: {endpoint}: {bytes} checked, {records}\n");
     let mut add = |line: &str| _ = writeln!(text, "  {line}");
     if damaged_manifest_count > 0 {

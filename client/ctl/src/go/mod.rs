@@ -8,4 +8,3 @@ pub mod errno;
 pub mod json;
 pub mod number;
 pub mod quote;
-pub mod size;

@@ -5,13 +5,13 @@ use std::io::Write;
 use kvorum_client::api::etcdserverpb::{
     DowngradeInfo, HashKvResponse, MemberListResponse, StatusResponse,
 };
+use kvorum_types::{format_size, format_table};
 use prost::Message;
 
 use super::printer::{Format, Printer};
-use super::{fields, json, simple, table};
+use super::{fields, json, simple};
 use crate::failure::Result;
 use crate::go::json::{Object, array, string};
-use crate::go::size;
 
 /// Titles of `members`.
 const MEMBERS: [&str; 6] = ["ID", "STATUS", "NAME", "PEER ADDRS", "CLIENT ADDRS", "IS LEARNER"];
@@ -74,7 +74,7 @@ impl Printer {
             Format::Json if self.hex => json::line(out, json::members_hex(answer))?,
             Format::Json => json::line(out, json::members(answer))?,
             Format::Protobuf => out.write_all(&answer.encode_to_vec())?,
-            Format::Table => table::write(out, &MEMBERS, &member_rows(answer))?,
+            Format::Table => write!(out, "{}", format_table(&MEMBERS, &member_rows(answer)))?,
         }
         Ok(())
     }
@@ -107,7 +107,7 @@ impl Printer {
                 }
             }
             Format::Json => writeln!(out, "{}", health_json(endpoints))?,
-            Format::Table => table::write(out, &HEALTH, &health_rows(endpoints))?,
+            Format::Table => write!(out, "{}", format_table(&HEALTH, &health_rows(endpoints)))?,
             Format::Protobuf => return Err(self.unsupported()),
         }
         Ok(())
@@ -146,7 +146,7 @@ impl Printer {
                 }
             }
             Format::Json => writeln!(out, "{json}")?,
-            Format::Table => table::write(out, &STATUS, &status_rows(endpoints))?,
+            Format::Table => write!(out, "{}", format_table(&STATUS, &status_rows(endpoints)))?,
             Format::Protobuf => return Err(self.unsupported()),
         }
         Ok(())
@@ -166,7 +166,7 @@ impl Printer {
                 }
             }
             Format::Json => writeln!(out, "{}", hashes_json(endpoints))?,
-            Format::Table => table::write(out, &HASHES, &hash_rows(endpoints))?,
+            Format::Table => write!(out, "{}", format_table(&HASHES, &hash_rows(endpoints)))?,
             Format::Protobuf => return Err(self.unsupported()),
         }
         Ok(())
@@ -202,7 +202,7 @@ fn status_rows(endpoints: &[At<StatusResponse>]) -> Vec<Vec<String>> {
             endpoint.clone(),
             format!("{id:x}"),
             status.version.clone(),
-            size::format(status.db_size.cast_unsigned()),
+            format_size(status.db_size.cast_unsigned()),
             (status.leader == id).to_string(),
             status.is_learner.to_string(),
             status.raft_term.to_string(),

@@ -5,10 +5,11 @@ use std::io::Write;
 use chrono::{Local, TimeZone};
 use kvorum_client::admin::{ChangesResponse, KeyChange};
 use kvorum_client::times;
+use kvorum_types::format_table;
 use prost::Message;
 
 use super::printer::{Format, Printer};
-use super::{json, simple, table};
+use super::{json, simple};
 use crate::failure::Result;
 use crate::go::json::{Object, array};
 use crate::go::quote::quoted;
@@ -25,7 +26,7 @@ impl Printer {
             Format::Table => {
                 let mut rows = rows();
                 rows.iter_mut().for_each(|row| row.resize(TITLES.len(), String::new()));
-                table::write(out, &TITLES, &rows)?;
+                write!(out, "{}", format_table(&TITLES, &rows))?;
             }
             Format::Json => {
                 let changes = array(changes.map(|change| object(change, &Local).finish()));

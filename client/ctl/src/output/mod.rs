@@ -23,7 +23,6 @@ mod lease;
 mod printer;
 mod simple;
 mod space;
-mod table;
 pub mod terminal;
 
 pub use endpoints::{At, Health};

@@ -7,6 +7,7 @@ use kvorum_client::admin::{
     ListQuotasResponse, MeasureResponse, NamedUsage, QuotaUsage, Usage, UserLeases,
 };
 use kvorum_client::times;
+use kvorum_types::format_size;
 use prost::Message;
 
 use super::grid::{grid, text};
@@ -15,7 +16,6 @@ use super::{json, simple};
 use crate::failure::Result;
 use crate::go::json::{Object, array, string};
 use crate::go::quote::quoted;
-use crate::go::size;
 
 /// Columns of a key or a prefix. The end of longer ones is left out; JSON has all of it.
 const NAME_COLUMNS_MAX: usize = 120;
@@ -85,11 +85,11 @@ impl Printer {
             vec![
                 Some(self.name(&named.name)),
                 Some(usage.key_count.to_string()),
-                Some(size::format(usage.live_bytes)),
-                has_history.then(|| size::format(usage.history_bytes)),
+                Some(format_size(usage.live_bytes)),
+                has_history.then(|| format_size(usage.history_bytes)),
                 growth(|it| it.key_count, |count| count.to_string()),
-                growth(|it| it.live_bytes, size::format),
-                growth(|it| it.history_bytes, size::format),
+                growth(|it| it.live_bytes, format_size),
+                growth(|it| it.history_bytes, format_size),
             ]
         };
         let mut total = row(&answer.total.clone().unwrap_or_default());
@@ -131,8 +131,8 @@ impl Printer {
         vec![
             Some(self.name(&quota.prefix)),
             cell(usage.key_count, quota.key_count_max, |count| count.to_string()),
-            cell(usage.live_bytes, quota.live_bytes_max, size::format),
-            cell(usage.history_bytes, quota.history_bytes_max, size::format),
+            cell(usage.live_bytes, quota.live_bytes_max, format_size),
+            cell(usage.history_bytes, quota.history_bytes_max, format_size),
         ]
     }
 
@@ -176,7 +176,7 @@ fn leases_text(leases: &[UserLeases]) -> String {
     let row = |it: &UserLeases| {
         let user = if it.user.is_empty() { "(none)".to_owned() } else { text(&it.user) };
         let limit = it.lease_count_max.map(|limit| format!(" of {limit}")).unwrap_or_default();
-        vec![Some(user), Some(format!("{}{limit}", it.lease_count)), Some(size::format(it.bytes))]
+        vec![Some(user), Some(format!("{}{limit}", it.lease_count)), Some(format_size(it.bytes))]
     };
     let rows: Vec<_> = leases.iter().map(row).collect();
     format!("\n{}", grid(&["USER", "LEASES", "SIZE"], 1, &rows, NAME_COLUMNS_MAX))

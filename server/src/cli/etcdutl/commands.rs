@@ -7,16 +7,16 @@ use std::process::ExitCode;
 use kvorum_disk::{Disk, RealDisk};
 use kvorum_etcd_data::database_in;
 use kvorum_mvcc::HashResult;
+use kvorum_types::format_table;
 use serde_json::json;
 
 use super::arguments::{self, Task};
 use crate::cli::command;
 use crate::cli::drill::Expected;
 use crate::cli::process::{Failure, exit_code};
-use crate::cli::snapshot::status::table;
 use crate::config::SnapshotOutput;
 
-const HASH_HEADINGS: [&str; 3] = ["hash", "hash revision", "compact revision"];
+const HASH_HEADINGS: [&str; 3] = ["HASH", "HASH REVISION", "COMPACT REVISION"];
 /// Every data directory of a kvorum has one of these; those of versions 0.1.0 and 0.2.0 have the last.
 const OWN_FILES: [&str; 2] = ["member/state", "member/checkpoint"];
 
@@ -46,7 +46,7 @@ fn describe(result: &HashResult, output: SnapshotOutput) -> String {
     let row = [hash.to_string(), revision.to_string(), compact_revision.to_string()];
     match output {
         SnapshotOutput::Simple => format!("{}\n", row.join(", ")),
-        SnapshotOutput::Table => table(&HASH_HEADINGS, &[row.to_vec()]),
+        SnapshotOutput::Table => format_table(&HASH_HEADINGS, &[row.to_vec()]),
         SnapshotOutput::Json => {
             let compacted = compact_revision;
             let object =

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use kvorum_disk::RealDisk;
 use kvorum_etcd_data::{DataError, EtcdData};
 use kvorum_machine::{BackupChain, BackupCheck, BackupError, BackupSummary};
+use kvorum_types::{format_size, format_table};
 use serde_json::json;
 
 use super::files::{BackupFiles, check};
@@ -14,7 +15,7 @@ use crate::config::SnapshotOutput;
 use crate::config::version::VERSIONS;
 use crate::migration::etcd_data;
 
-const HEADINGS: [&str; 5] = ["hash", "revision", "total keys", "total size", "version"];
+const HEADINGS: [&str; 5] = ["HASH", "REVISION", "TOTAL KEYS", "TOTAL SIZE", "VERSION"];
 
 pub(crate) fn run(path: &Path, others: &[PathBuf], output: SnapshotOutput) -> Result<(), Failure> {
     let given = [others, &[path.to_owned()]].concat();
@@ -71,12 +72,12 @@ fn describe(status: &Status, output: SnapshotOutput) -> String {
         format!("{hash:x}"),
         revision.to_string(),
         key_count.to_string(),
-        human(*bytes),
+        format_size(*bytes),
         version.clone(),
     ];
     match output {
         SnapshotOutput::Simple => format!("{}\n", row.join(", ")),
-        SnapshotOutput::Table => table(&HEADINGS, &[row.to_vec()]),
+        SnapshotOutput::Table => format_table(&HEADINGS, &[row.to_vec()]),
         SnapshotOutput::Json => {
             let object = json!({
                 "hash": hash,
@@ -92,40 +93,6 @@ fn describe(status: &Status, output: SnapshotOutput) -> String {
              \"Version\" : {version}\n"
         ),
     }
-}
-
-/// Rows below their headings.
-pub(crate) fn table(headings: &[&str], rows: &[Vec<String>]) -> String {
-    let width = |(at, heading): (usize, &&str)| {
-        rows.iter().map(|row| row[at].len()).fold(heading.len(), usize::max)
-    };
-    let widths: Vec<usize> = headings.iter().enumerate().map(width).collect();
-    let rule: String = widths.iter().map(|width| format!("+{}", "-".repeat(width + 2))).collect();
-    let headings = headings.iter().zip(&widths);
-    let headings: String =
-        headings.map(|(heading, width)| format!("| {:^width$} ", heading.to_uppercase())).collect();
-    let line = |row: &Vec<String>| {
-        let cells = row.iter().zip(&widths).map(|(cell, width)| format!("| {cell:>width$} "));
-        cells.collect::<String>() + "|\n"
-    };
-    format!("{rule}+\n{headings}|\n{rule}+\n{}{rule}+\n", rows.iter().map(line).collect::<String>())
-}
-
-/// A size in etcdutl's format: two digits, and units of 1,000.
-fn human(bytes: u64) -> String {
-    const UNITS: [&str; 7] = ["B", "kB", "MB", "GB", "TB", "PB", "EB"];
-    let mut value = bytes as f64;
-    let mut unit = 0;
-    while value >= 1000.0 && unit + 1 < UNITS.len() {
-        value /= 1000.0;
-        unit += 1;
-    }
-    let name = UNITS.get(unit).copied().unwrap_or_default();
-    if bytes < 10 {
-        return format!("{bytes} {name}");
-    }
-    let rounded = (value * 10.0 + 0.5).floor() / 10.0;
-    if rounded < 10.0 { format!("{rounded:.1} {name}") } else { format!("{rounded:.0} {name}") }
 }
 
 #[cfg(test)]
@@ -153,11 +120,5 @@ mod tests {
         assert_eq!(lines.len(), 5);
         assert!(lines.iter().all(|line| line.len() == lines[0].len()), "{table}");
         assert!(lines[1].contains("TOTAL KEYS") && lines[3].contains("20 kB"), "{table}");
-    }
-
-    #[test]
-    fn sizes_are_written_as_etcdutl_writes_them() {
-        let sizes = [9, 10, 999, 1_000, 20_512, 999_949, 1_234_567].map(human);
-        assert_eq!(sizes, ["9 B", "10 B", "999 B", "1.0 kB", "20 kB", "1000 kB", "1.2 MB"]);
     }
 }

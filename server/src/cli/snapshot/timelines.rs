@@ -2,11 +2,11 @@
 
 use indicatif::DecimalBytes;
 use kvorum_backup::{Choice, Current, Error, Pruning, Record, Span, Timeline, Timelines};
+use kvorum_types::format_table;
 use serde_json::json;
 
 use super::new_cluster::local_time;
 use super::opened::Opened;
-use super::status::table;
 use crate::cli::process::Failure;
 use crate::config::{LocationCommand, SnapshotOutput};
 
@@ -91,7 +91,7 @@ pub(crate) fn list(command: &LocationCommand, output: SnapshotOutput) -> Result<
         _ if spans.is_empty() => return Err(opened.failed()(Error::Empty)),
         SnapshotOutput::Table => {
             let rows: Vec<_> = spans.iter().map(row).collect();
-            table(&HEADINGS, &rows) + &tree(&timelines, record.as_ref())
+            format_table(&HEADINGS, &rows) + &tree(&timelines, record.as_ref())
         }
         SnapshotOutput::Simple | SnapshotOutput::Fields => {
             spans.iter().map(|it| row(it).join(", ") + "\n").collect()

@@ -10,6 +10,7 @@
 mod go;
 
 use go::number::{Base, parse_bool, parse_id, parse_int};
+use kvorum_types::format_size;
 
 /// Runs the target.
 pub fn text(bytes: &[u8]) {
@@ -22,7 +23,7 @@ pub fn text(bytes: &[u8]) {
     for base in [Base::Any, Base::Decimal, Base::Hexadecimal] {
         let Ok(number) = parse_int(text, base) else { continue };
         assert_eq!(parse_int(&number.to_string(), Base::Decimal), Ok(number), "{text:?}");
-        assert!(!go::size::format(number.unsigned_abs()).is_empty());
+        assert!(!format_size(number.unsigned_abs()).is_empty());
     }
     if let Ok(id) = parse_id(text) {
         assert_eq!(parse_id(&format!("{id:x}")), Ok(id));

@@ -3,12 +3,14 @@
 use std::fmt::Write;
 use std::time::Duration;
 
+use kvorum_types::format_size;
+
 use super::plan::Plan;
 use super::trial::{Search, Trial};
 use crate::bench::recorder::Recorder;
 use crate::bench::report::{cpu_json, errors_json, latencies_json, latency_text, millis, rounded};
+use crate::go::duration;
 use crate::go::json::{Object, string};
-use crate::go::{duration, size};
 
 /// A trial with the plan of its run.
 pub struct Report<'a> {
@@ -65,7 +67,7 @@ impl Report<'_> {
         let cost = |cpu| format!("{:.1} us of processor time a transaction", self.micros_each(cpu));
         line("client", cost(usage.own));
         if !usage.servers.is_empty() {
-            let resident = size::format(usage.server_resident_bytes());
+            let resident = format_size(usage.server_resident_bytes());
             let servers = format!("{}, {resident} resident", cost(usage.server_cpu()));
             line("servers", servers + &usage.server_lines(cost));
         }

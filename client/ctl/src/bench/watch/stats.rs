@@ -3,13 +3,15 @@
 use std::fmt::Write;
 use std::time::Duration;
 
+use kvorum_types::format_size;
+
 use super::watcher::Faults;
 use crate::bench::plan::Plan;
 use crate::bench::process::Usage;
 use crate::bench::recorder::Recorder;
 use crate::bench::report::{errors_json, latency_json, latency_text, millis, rounded};
+use crate::go::duration;
 use crate::go::json::{Object, string};
-use crate::go::{duration, size};
 
 /// A run and its results.
 pub struct Stats {
@@ -95,7 +97,7 @@ impl Stats {
         );
         line("latency", latency_text(self.puts.latency()));
         line("opened", format!("all watchers in {}", millis(self.opened_in)));
-        line("received", size::format(self.deliveries.bytes_received()));
+        line("received", format_size(self.deliveries.bytes_received()));
         line("errors", self.error_count().to_string());
         for (error, count) in self.errors() {
             line("", format!("{count} x {error}"));
@@ -123,8 +125,8 @@ impl Stats {
         let text = format!(
             "{}, {} resident, {} {} than before",
             self.cost_text(usage.server_cpu()),
-            size::format(usage.server_resident_bytes()),
-            size::format(u64::try_from(growth.unsigned_abs()).unwrap_or(u64::MAX)),
+            format_size(usage.server_resident_bytes()),
+            format_size(u64::try_from(growth.unsigned_abs()).unwrap_or(u64::MAX)),
             if growth < 0 { "less" } else { "more" },
         );
         text + &usage.server_lines(|cpu| self.cost_text(cpu))

@@ -5,12 +5,12 @@ use std::io;
 
 use console::{Term, truncate_str};
 use kvorum_client::metrics::Page;
+use kvorum_types::format_size;
 
 use super::changes::Changes;
 use super::sample::{Answers, Sample};
 use super::stats::{Busy, Stats, addresses, clients, methods};
 use crate::go::quote::quoted;
-use crate::go::size;
 use crate::output::grid::{self, text};
 
 /// Rows of the lists of prefixes, calls and clients.
@@ -125,7 +125,7 @@ fn name_of(sample: &Sample, id: u64) -> String {
 fn member(sample: &Sample, answers: &Answers, stats: &Stats) -> Vec<Option<String>> {
     let status = answers.status.as_ref().ok();
     let bytes =
-        |count: Option<i64>| count.and_then(|count| u64::try_from(count).ok()).map(size::format);
+        |count: Option<i64>| count.and_then(|count| u64::try_from(count).ok()).map(format_size);
     let [median, highest] = stats.latency.map(|latency| latency.map(time));
     vec![
         Some(answers.member_id().map_or_else(|| text(&answers.endpoint), |id| name_of(sample, id))),
@@ -159,7 +159,7 @@ fn prefixes(changes: &Changes) -> String {
                 Some(quoted(prefix)),
                 Some(rate(per_second(count.puts))),
                 Some(rate(per_second(count.deletes))),
-                Some(size::format(per_second(count.bytes) as u64)),
+                Some(format_size(per_second(count.bytes) as u64)),
             ]
         });
         let titles = ["PREFIX", "PUTS/S", "DELETES/S", "BYTES/S"];

@@ -1,14 +1,12 @@
-//! The table format: centred titles, right-aligned cells, and long texts wrapped between words.
-
-use std::io::{Result, Write};
+//! The tables of etcdctl and etcdutl: centred titles, right-aligned cells, and long texts wrapped between words.
 
 /// A cell's text is wrapped if it is wider than this. A single word may be wider.
 const WRAP_CHARS: usize = 30;
 /// Extra cost of a line that is too long even after wrapping.
 const TOO_LONG: usize = 100_000;
 
-/// Writes a table. Each row must have as many cells as there are titles.
-pub fn write(out: &mut dyn Write, titles: &[&str], rows: &[Vec<String>]) -> Result<()> {
+/// Formats a table. Each row must have as many cells as there are titles.
+pub fn format_table(titles: &[&str], rows: &[Vec<String>]) -> String {
     let widths: Vec<usize> = titles
         .iter()
         .enumerate()
@@ -18,27 +16,24 @@ pub fn write(out: &mut dyn Write, titles: &[&str], rows: &[Vec<String>]) -> Resu
         })
         .collect();
     let rule = rule(&widths);
-    writeln!(out, "{rule}")?;
-    let titles = titles.iter().zip(&widths).map(|(title, width)| centred(title, *width));
-    writeln!(out, "|{}|", titles.collect::<Vec<_>>().join("|"))?;
-    writeln!(out, "{rule}")?;
-    for row in rows {
-        write_row(out, row, &widths)?;
-    }
-    writeln!(out, "{rule}")
+    let titles: Vec<String> =
+        titles.iter().zip(&widths).map(|(title, width)| centred(title, *width)).collect();
+    let rows: String = rows.iter().map(|row| format_row(row, &widths)).collect();
+    format!("{rule}\n|{}|\n{rule}\n{rows}{rule}\n", titles.join("|"))
 }
 
-fn write_row(out: &mut dyn Write, row: &[String], widths: &[usize]) -> Result<()> {
+fn format_row(row: &[String], widths: &[usize]) -> String {
     let row: Vec<Vec<String>> = row.iter().map(|cell| wrapped(cell)).collect();
     let height = row.iter().map(Vec::len).max().unwrap_or(0);
+    let mut lines = String::new();
     for line in 0..height {
         for (cell, cell_width) in row.iter().zip(widths) {
             let text = cell.get(line).map_or("", String::as_str);
-            write!(out, "| {}{text} ", " ".repeat(cell_width - width(text)))?;
+            lines += &format!("| {text:>cell_width$} ");
         }
-        writeln!(out, "|")?;
+        lines += "|\n";
     }
-    Ok(())
+    lines
 }
 
 fn rule(widths: &[usize]) -> String {
@@ -99,14 +94,12 @@ fn wrapped(text: &str) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::{wrapped, write};
+    use super::{format_table, wrapped};
 
     fn table(titles: &[&str], rows: &[&[&str]]) -> String {
         let rows: Vec<Vec<String>> =
             rows.iter().map(|row| row.iter().map(ToString::to_string).collect()).collect();
-        let mut out = Vec::new();
-        write(&mut out, titles, &rows).unwrap();
-        String::from_utf8(out).unwrap()
+        format_table(titles, &rows)
     }
 
     #[test]
