@@ -174,6 +174,8 @@ mod connections;
 mod diagnostics;
 mod error;
 mod history;
+#[doc(hidden)]
+pub mod http1;
 pub mod informer;
 mod kv;
 pub mod lease;

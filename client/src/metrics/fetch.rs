@@ -1,20 +1,19 @@
 //! Requests for the page `/metrics` of an endpoint.
 //!
-//! A plain endpoint is asked with HTTP/1.0, so that the answer is not sent in chunks. On a TLS endpoint, the client's
-//! socket has agreed on HTTP/2.
+//! A plain endpoint is asked with HTTP/1.1. On a TLS endpoint, the client's socket has agreed on HTTP/2.
 
 use std::time::Duration;
 
-use bytes::{BufMut, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
+use http::header::{ACCEPT, HOST};
 use http::{Request, StatusCode};
 use kvorum_types::without_scheme;
-
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::page::Page;
-use crate::Client;
+use crate::{Client, http1};
 
 /// Time limit for a page.
 const TIME_MAX: Duration = Duration::from_secs(2);
@@ -40,29 +39,15 @@ fn authority(endpoint: &str) -> &str {
     without_scheme(endpoint).trim_end_matches('/')
 }
 
-async fn over_http1(authority: &str) -> Result<BytesMut, String> {
-    let mut socket = TcpStream::connect(authority).await.map_err(|error| error.to_string())?;
-    let request =
-        format!("GET /metrics HTTP/1.0\r\nHost: {authority}\r\nAccept: text/plain\r\n\r\n");
-    socket.write_all(request.as_bytes()).await.map_err(|error| error.to_string())?;
-    let mut answer = BytesMut::new();
-    while socket.read_buf(&mut answer).await.map_err(|error| error.to_string())? > 0 {
-        check_size(answer.len())?;
-    }
-    const END_OF_HEAD: &[u8] = b"\r\n\r\n";
-    let end = answer.windows(END_OF_HEAD.len()).position(|window| window == END_OF_HEAD);
-    let end = end.ok_or("the answer is not HTTP")?;
-    let body = answer.split_off(end + END_OF_HEAD.len());
-    let head: &[u8] = &answer;
-    let status = head.split(|byte| *byte == b' ').nth(1).unwrap_or_default();
-    match StatusCode::from_bytes(status) {
-        Ok(StatusCode::OK) => Ok(body),
-        Ok(other) => Err(refused(other)),
-        Err(error) => Err(error.to_string()),
-    }
+async fn over_http1(authority: &str) -> Result<Bytes, String> {
+    let socket = TcpStream::connect(authority).await.map_err(|error| error.to_string())?;
+    let request = Request::get("/metrics").header(HOST, authority).header(ACCEPT, "text/plain");
+    let response = http1::send(socket, request, PAGE_BYTES_MAX).await;
+    let (head, page) = response.map_err(|error| error.to_string())?.into_parts();
+    if head.status == StatusCode::OK { Ok(page) } else { Err(refused(head.status)) }
 }
 
-async fn over_http2<S>(socket: S, authority: &str) -> Result<BytesMut, String>
+async fn over_http2<S>(socket: S, authority: &str) -> Result<Bytes, String>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
@@ -81,7 +66,7 @@ where
             page.put(chunk);
             check_size(page.len())?;
         }
-        if head.status == StatusCode::OK { Ok(page) } else { Err(refused(head.status)) }
+        if head.status == StatusCode::OK { Ok(page.freeze()) } else { Err(refused(head.status)) }
     };
     tokio::select! {
         page = read => page,
@@ -102,7 +87,7 @@ fn refused(status: StatusCode) -> String {
 
 #[cfg(test)]
 mod tests {
-
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
 
     use super::*;
@@ -125,7 +110,7 @@ mod tests {
             while !request.ends_with(b"\r\n\r\n") {
                 socket.read_buf(&mut request).await.unwrap();
             }
-            assert!(request.starts_with(b"GET /metrics HTTP/1.0\r\n"));
+            assert!(request.starts_with(b"GET /metrics HTTP/1.1\r\n"));
             socket.write_all(answer).await.unwrap();
         };
         let client = Client::new(Config::new([endpoint.clone()])).unwrap();

@@ -2,17 +2,12 @@
 //!
 //! Requests are rare. So each reads the credentials anew, which the kubelet rotates, and opens a connection of its own.
 
-use std::future::poll_fn;
 use std::path::{Path, PathBuf};
-use std::pin::Pin;
 use std::{env, fs, io};
 
-use futures_util::future::join;
+use bytes::Bytes;
 use http::{Request, StatusCode, header};
-use http_body::Body;
-use hyper::body::Incoming;
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
+use kvorum_client::http1;
 use kvorum_policy::membership::scale_down::{Cause, Scale, Start};
 use kvorum_tls::{Settings, Tls};
 use serde_json::Value;
@@ -103,23 +98,16 @@ impl ApiServer {
         &self,
         path: &str,
         credentials: &Credentials,
-    ) -> io::Result<(StatusCode, Vec<u8>)> {
+    ) -> io::Result<(StatusCode, Bytes)> {
         let request = Request::get(path)
             .header(header::HOST, self.authority())
             .header(header::ACCEPT, "application/json")
             .header(header::USER_AGENT, "kvorum")
-            .header(header::AUTHORIZATION, format!("Bearer {}", credentials.token))
-            .body(String::new())
-            .map_err(io::Error::other)?;
+            .header(header::AUTHORIZATION, format!("Bearer {}", credentials.token));
         let socket = TcpStream::connect((self.host.as_str(), self.port)).await?;
-        let stream = TokioIo::new(credentials.tls.connect(&self.host, socket).await?);
-        let (mut sender, connection) = http1::handshake(stream).await.map_err(io::Error::other)?;
-        let requesting = async move {
-            let response = sender.send_request(request).await.map_err(io::Error::other)?;
-            Ok((response.status(), read_body(response.into_body()).await?))
-        };
-        // The connection ends when the sender is dropped, and passes its errors to the request.
-        join(requesting, connection).await.0
+        let stream = credentials.tls.connect(&self.host, socket).await?;
+        let response = http1::send(stream, request, RESPONSE_BYTES_MAX).await?;
+        Ok((response.status(), response.into_body()))
     }
 
     fn authority(&self) -> String {
@@ -166,19 +154,6 @@ fn parse_scale(name: &str, object: &Value) -> Option<Scale> {
         _ => return None,
     };
     Some(Scale { prefix: format!("{name}-"), ordinals: first..first.checked_add(replicas)?, start })
-}
-
-async fn read_body(mut body: Incoming) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    while let Some(frame) = poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await {
-        bytes.extend_from_slice(&frame.map_err(io::Error::other)?.into_data().unwrap_or_default());
-        if bytes.len() > RESPONSE_BYTES_MAX {
-            return Err(io::Error::other(format!(
-                "the response exceeds {RESPONSE_BYTES_MAX} bytes"
-            )));
-        }
-    }
-    Ok(bytes)
 }
 
 #[cfg(test)]

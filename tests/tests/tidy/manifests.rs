@@ -68,6 +68,7 @@ const CLIENT: &[&str] = &[
     "chrono",
     "h2",
     "http",
+    "http-body-util",
     "hyper",
     "hyper-util",
     "jiff",

@@ -5,9 +5,11 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use http::Request;
+use http::header::HOST;
+use kvorum_client::http1;
 use kvorum_mvcc::HashResult;
 use tempfile::TempDir;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::runtime::Handle;
 use tokio::task::spawn_blocking;
@@ -31,7 +33,7 @@ const READY_TIME_MAX: Duration = Duration::from_secs(600);
 const READ_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// Size limit of the answer to a health check.
-const ANSWER_BYTES_MAX: u64 = 64 * 1024;
+const ANSWER_BYTES_MAX: usize = 64 * 1024;
 
 /// The subject of a drill.
 pub(crate) enum Subject {
@@ -168,19 +170,15 @@ fn member(dir: &Path) -> Result<MemberConfig, Failure> {
 /// Asks the member for its health as a load balancer does, which includes a linearizable read.
 async fn check_health(socket: &Path) -> Result<(), Failure> {
     let asked = async {
-        let mut stream = UnixStream::connect(socket).await?;
-        stream.write_all(b"GET /health HTTP/1.0\r\nHost: localhost\r\n\r\n").await?;
-        let mut answer = String::new();
-        stream.take(ANSWER_BYTES_MAX).read_to_string(&mut answer).await?;
-        Ok::<_, io::Error>(answer)
+        let request = Request::get("/health").header(HOST, "localhost");
+        let response =
+            http1::send(UnixStream::connect(socket).await?, request, ANSWER_BYTES_MAX).await?;
+        Ok::<_, io::Error>(String::from_utf8_lossy(response.body()).into_owned())
     };
     let answer = timeout(READ_TIME_MAX, asked).await.unwrap_or(Err(io::ErrorKind::TimedOut.into()));
     match answer {
         Ok(answer) if answer.contains(r#""health":"true""#) => Ok(()),
-        Ok(answer) => {
-            let body = answer.split("\r\n\r\n").last().unwrap_or_default();
-            Err(format!("the restored member is not healthy: {body}").into())
-        }
+        Ok(answer) => Err(format!("the restored member is not healthy: {answer}").into()),
         Err(error) => Err(format!("the restored member does not answer: {error}").into()),
     }
 }
@@ -211,6 +209,8 @@ fn compare(expected: &HashResult, found: &HashResult) -> Result<(), Failure> {
 
 #[cfg(test)]
 mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
     use super::*;
 
     #[test]
