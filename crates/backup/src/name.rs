@@ -182,8 +182,9 @@ impl fmt::Display for Dated {
 
 /// A time for a message, from seconds since the Unix epoch.
 pub fn utc(seconds: u64) -> String {
-    let time = i64::try_from(seconds).ok().and_then(chrono::DateTime::from_timestamp_secs);
-    time.unwrap_or_default().to_rfc3339_opts(chrono::SecondsFormat::Secs, true)
+    let time =
+        i64::try_from(seconds).ok().and_then(|seconds| jiff::Timestamp::from_second(seconds).ok());
+    time.unwrap_or_default().to_string()
 }
 
 #[cfg(test)]

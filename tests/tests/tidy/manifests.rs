@@ -35,7 +35,6 @@ const SERVER: &[&str] = &[
     "axum",
     "base64",
     "bcrypt",
-    "chrono",
     "clap",
     "hickory-resolver",
     "http",
@@ -65,7 +64,6 @@ const SERVER: &[&str] = &[
     "tungstenite",
 ];
 const CLIENT: &[&str] = &[
-    "chrono",
     "h2",
     "http",
     "http-body-util",
@@ -173,8 +171,8 @@ const PACKAGES: &[Package] = &[
         layers: &[
             CORE,
             RUNTIME,
-            &["age", "chrono", "jiff", "object_store", "prost", "sha2", "tempfile", "zstd"],
-            &["async-trait", "http", "http-body", "humantime", "reqwest", "serde_json"],
+            &["age", "jiff", "object_store", "prost", "sha2", "tempfile", "zstd"],
+            &["async-trait", "http", "http-body", "reqwest", "serde_json"],
         ],
     },
     Package {

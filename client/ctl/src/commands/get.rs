@@ -3,8 +3,8 @@
 use std::ffi::OsString;
 
 use bytes::Bytes;
-use chrono::{DateTime, Local};
 use clap::{ArgMatches, Command};
+use jiff::Timestamp;
 use kvorum_client::admin::RevisionAtRequest;
 use kvorum_client::api::etcdserverpb::RangeRequest;
 use kvorum_client::api::etcdserverpb::range_request::{SortOrder, SortTarget};
@@ -47,7 +47,7 @@ pub async fn run(matches: &ArgMatches) -> Result {
     let time = time_of(matches)?;
     let session = Session::open(matches).await?;
     if let Some(time) = time {
-        request.revision = revision_at(&session, &time, request.serializable).await?;
+        request.revision = revision_at(&session, time, request.serializable).await?;
     }
     let answer = if matches.is_on("stream") {
         session.client.range_stream(request).await?.collect().await?
@@ -68,7 +68,7 @@ pub async fn run(matches: &ArgMatches) -> Result {
 }
 
 /// Returns the time of `--at`, if it is given.
-fn time_of(matches: &ArgMatches) -> Result<Option<DateTime<Local>>> {
+fn time_of(matches: &ArgMatches) -> Result<Option<Timestamp>> {
     if !matches.contains_id("at") {
         return Ok(None);
     }
@@ -77,13 +77,13 @@ fn time_of(matches: &ArgMatches) -> Result<Option<DateTime<Local>>> {
             "`--at` and `--rev` cannot be set at the same time, choose one",
         ));
     }
-    let time = times::parse(matches.text("at"), &Local::now());
+    let time = times::parse(matches.text("at"));
     time.map(Some).map_err(|reason| Failure::usage(format!("bad `--at`: {reason}")))
 }
 
 /// Asks for the revision of a time, and shows both on standard error, so that the output stays that of any `get`.
-async fn revision_at(session: &Session, time: &DateTime<Local>, serializable: bool) -> Result<i64> {
-    let unix_seconds = time.timestamp().max(0).unsigned_abs();
+async fn revision_at(session: &Session, time: Timestamp, serializable: bool) -> Result<i64> {
+    let unix_seconds = times::unix_seconds(time);
     let formatted = times::format(time);
     let found = session.client.revision_at_with(RevisionAtRequest { unix_seconds, serializable });
     let failed = |reason: &str| Failure::error(format!("cannot read at {formatted}: {reason}"));

@@ -3,8 +3,8 @@
 use std::fmt::Write as _;
 use std::io::Write;
 
-use chrono::{Local, TimeZone};
 use indicatif::DecimalBytes;
+use jiff::tz::TimeZone;
 use kvorum_client::admin::{BackupSpan, BackupStatusResponse, SaveBackupResponse};
 use kvorum_client::times;
 use prost::Message;
@@ -24,7 +24,7 @@ impl Printer {
     /// Prints the state of the backups, with times in the local zone.
     pub fn backup_status(&self, out: &mut dyn Write, answer: &BackupStatusResponse) -> Result {
         match self.format {
-            Format::Simple => write!(out, "{}", lines(answer, &Local))?,
+            Format::Simple => write!(out, "{}", lines(answer, &TimeZone::system()))?,
             Format::Json => json::line(out, object(answer))?,
             Format::Protobuf => out.write_all(&answer.encode_to_vec())?,
             Format::Fields | Format::Table => return Err(self.unsupported()),
@@ -50,7 +50,7 @@ impl Printer {
     }
 }
 
-fn lines(answer: &BackupStatusResponse, zone: &impl TimeZone) -> String {
+fn lines(answer: &BackupStatusResponse, zone: &TimeZone) -> String {
     let mut lines = String::new();
     let mut line = |label: &str, text: &str| {
         let text = printable(text.as_bytes()).replace('\n', "\\n");
@@ -84,11 +84,8 @@ fn lines(answer: &BackupStatusResponse, zone: &impl TimeZone) -> String {
     lines
 }
 
-fn span_text(span: &BackupSpan, zone: &impl TimeZone) -> String {
-    let time = |seconds: u64| {
-        let time = i64::try_from(seconds).ok().and_then(|it| zone.timestamp_opt(it, 0).single());
-        time.map_or_else(|| "unknown".to_owned(), |time| times::format(&time))
-    };
+fn span_text(span: &BackupSpan, zone: &TimeZone) -> String {
+    let time = |seconds| times::format_unix(seconds, zone).unwrap_or_else(|| "unknown".to_owned());
     format!(
         "revision {} to {}, {} to {}, {}",
         span.from_revision,
@@ -136,7 +133,7 @@ fn span_object(span: &BackupSpan) -> String {
 
 #[cfg(test)]
 mod tests {
-    use chrono::FixedOffset;
+    use jiff::tz::offset;
 
     use super::*;
 
@@ -160,7 +157,7 @@ mod tests {
     }
 
     fn text(answer: &BackupStatusResponse) -> String {
-        lines(answer, &FixedOffset::east_opt(3600).unwrap())
+        lines(answer, &TimeZone::fixed(offset(1)))
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use chrono::{Local, TimeZone};
+use jiff::tz::TimeZone;
 use kvorum_client::admin::{ChangesResponse, KeyChange};
 use kvorum_client::times;
 use kvorum_types::format_table;
@@ -19,8 +19,9 @@ const TITLES: [&str; 4] = ["TIME", "REVISION", "CHANGE", "VALUE"];
 impl Printer {
     /// Prints the changes of a key, with times in the local zone.
     pub fn history(&self, out: &mut dyn Write, answer: &ChangesResponse) -> Result {
+        let zone = TimeZone::system();
         let changes = answer.changes.iter();
-        let rows = || Vec::from_iter(changes.clone().map(|change| row(change, &Local, self.hex)));
+        let rows = || Vec::from_iter(changes.clone().map(|change| row(change, &zone, self.hex)));
         match self.format {
             Format::Simple => simple::rows(out, &rows())?,
             Format::Table => {
@@ -29,7 +30,7 @@ impl Printer {
                 write!(out, "{}", format_table(&TITLES, &rows))?;
             }
             Format::Json => {
-                let changes = array(changes.map(|change| object(change, &Local).finish()));
+                let changes = array(changes.map(|change| object(change, &zone).finish()));
                 let object = Object::new().always("changes", changes);
                 json::line(out, object.number("next_revision", answer.next_revision))?;
             }
@@ -41,7 +42,7 @@ impl Printer {
 }
 
 /// The cells of a change. A value is quoted, so that it stays on its line; a deletion has none.
-fn row(change: &KeyChange, zone: &impl TimeZone, hex: bool) -> Vec<String> {
+fn row(change: &KeyChange, zone: &TimeZone, hex: bool) -> Vec<String> {
     let time = time_of(change, zone).unwrap_or_else(|| "no time".to_owned());
     let mut row = vec![time, change.revision.to_string(), kind(change).to_owned()];
     if change.version != 0 {
@@ -50,7 +51,7 @@ fn row(change: &KeyChange, zone: &impl TimeZone, hex: bool) -> Vec<String> {
     row
 }
 
-fn object(change: &KeyChange, zone: &impl TimeZone) -> Object {
+fn object(change: &KeyChange, zone: &TimeZone) -> Object {
     Object::new()
         .number("revision", change.revision)
         .text("time", &time_of(change, zone).unwrap_or_default())
@@ -69,14 +70,12 @@ fn kind(change: &KeyChange) -> &'static str {
     }
 }
 
-fn time_of(change: &KeyChange, zone: &impl TimeZone) -> Option<String> {
-    let seconds = i64::try_from(change.unix_seconds).ok().filter(|seconds| *seconds != 0)?;
-    zone.timestamp_opt(seconds, 0).single().as_ref().map(times::format)
+fn time_of(change: &KeyChange, zone: &TimeZone) -> Option<String> {
+    times::format_unix(change.unix_seconds, zone).filter(|_| change.unix_seconds != 0)
 }
 
 #[cfg(test)]
 mod tests {
-    use chrono::Utc;
 
     use super::*;
 
@@ -85,10 +84,13 @@ mod tests {
         let (unix_seconds, value) = (1_798_279_500, "a\nb".into());
         let put = KeyChange { revision: 7, unix_seconds, version: 2, value, lease: 0 };
         let cells = ["2026-12-26T10:05:00+00:00", "7", "changed", r#""a\nb""#];
-        assert_eq!(row(&put, &Utc, false), cells);
-        assert_eq!(row(&put, &Utc, true)[3], r"\x61\x0a\x62");
+        assert_eq!(row(&put, &TimeZone::UTC, false), cells);
+        assert_eq!(row(&put, &TimeZone::UTC, true)[3], r"\x61\x0a\x62");
         let deletion = KeyChange { revision: 9, ..KeyChange::default() };
-        assert_eq!(row(&deletion, &Utc, false), ["no time", "9", "deleted"]);
-        assert_eq!(object(&deletion, &Utc).finish(), r#"{"revision":9,"change":"deleted"}"#);
+        assert_eq!(row(&deletion, &TimeZone::UTC, false), ["no time", "9", "deleted"]);
+        assert_eq!(
+            object(&deletion, &TimeZone::UTC).finish(),
+            r#"{"revision":9,"change":"deleted"}"#
+        );
     }
 }

@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use chrono::{Local, TimeZone};
+use jiff::tz::TimeZone;
 use kvorum_client::admin::{
     ListQuotasResponse, MeasureResponse, NamedUsage, QuotaUsage, Usage, UserLeases,
 };
@@ -100,9 +100,11 @@ impl Printer {
         if let more @ 1.. = answer.folder_count.saturating_sub(answer.folders.len() as u64) {
             page.push_str(&format!("{more} more folders: see --limit\n"));
         }
-        let since = i64::try_from(answer.earlier_unix_seconds).ok().filter(|seconds| *seconds > 0);
-        if let Some(since) = since.and_then(|seconds| Local.timestamp_opt(seconds, 0).single()) {
-            page.push_str(&format!("growth since {}\n", times::format(&since)));
+        if answer.earlier_unix_seconds > 0
+            && let Some(since) =
+                times::format_unix(answer.earlier_unix_seconds, &TimeZone::system())
+        {
+            page.push_str(&format!("growth since {since}\n"));
         }
         if !answer.keys.is_empty() {
             let rows = answer

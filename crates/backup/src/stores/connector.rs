@@ -7,6 +7,7 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use jiff::{Span, SpanRelativeTo};
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse,
     HttpResponseBody, HttpService,
@@ -134,7 +135,10 @@ impl Options<'_> {
     }
 
     fn duration(&self, key: Key) -> Result<Option<Duration>, String> {
-        self.parsed(key, humantime::parse_duration)
+        self.parsed(key, |text| {
+            let span: Span = text.parse()?;
+            Duration::try_from(span.to_duration(SpanRelativeTo::days_are_24_hours())?)
+        })
     }
 
     fn flag(&self, key: Key) -> Result<bool, String> {
@@ -205,6 +209,10 @@ mod tests {
     fn the_timeout_option_sets_the_time_without_progress() {
         assert_eq!(service(Key::AllowHttp, "yes").unwrap().stall_time_max, STALL_TIME_MAX);
         assert_eq!(service(Key::Timeout, "2m").unwrap().stall_time_max, Duration::from_secs(120));
+        assert_eq!(
+            service(Key::Timeout, "1m 30s").unwrap().stall_time_max,
+            Duration::from_secs(90)
+        );
     }
 
     #[test]

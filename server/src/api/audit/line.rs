@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use aws_lc_rs::digest::{SHA256, digest};
-use chrono::{SecondsFormat, Utc};
+use jiff::Timestamp;
 use serde_json::Value;
 
 use super::content::{Content, KeyResult, KeyUse};
@@ -24,8 +24,8 @@ pub(super) struct Line(String);
 impl Line {
     /// Begins a line with the present time.
     pub(super) fn new() -> Line {
-        let time = Utc::now().to_rfc3339_opts(SecondsFormat::Micros, true);
-        Line(format!("{{\"ts\":\"{time}\""))
+        let time = Timestamp::now();
+        Line(format!("{{\"ts\":\"{time:.6}\""))
     }
 
     /// Adds a field.

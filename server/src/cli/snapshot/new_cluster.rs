@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use chrono::{Local, TimeZone};
 use indicatif::HumanDuration;
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
 use kvorum_client::times;
 use kvorum_consensus::Bootstrap;
 use kvorum_machine::InitialState;
@@ -50,13 +51,12 @@ pub(crate) fn restore(
 
 /// A time in the local zone, from seconds since the Unix epoch.
 pub(crate) fn local_time(seconds: u64) -> String {
-    let time = i64::try_from(seconds).ok().and_then(|it| Local.timestamp_opt(it, 0).single());
-    time.as_ref().map(times::format).unwrap_or_default()
+    times::format_unix(seconds, &TimeZone::system()).unwrap_or_default()
 }
 
 /// The present, in seconds since the Unix epoch.
 pub(crate) fn unix_now() -> u64 {
-    Local::now().timestamp().max(0).unsigned_abs()
+    times::unix_seconds(Timestamp::now())
 }
 
 fn time_and_age(seconds: u64) -> String {

@@ -3,7 +3,6 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use chrono::Local;
 use kvorum_client::times;
 use kvorum_disk::RealDisk;
 use kvorum_etcd_data::EtcdData;
@@ -90,5 +89,5 @@ impl Source {
 
 /// A typed time, in seconds since the Unix epoch.
 pub(super) fn unix_seconds(text: &str) -> Result<u64, Failure> {
-    Ok(times::parse(text, &Local::now())?.timestamp().max(0).unsigned_abs())
+    Ok(times::unix_seconds(times::parse(text)?))
 }

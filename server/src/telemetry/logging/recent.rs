@@ -5,9 +5,8 @@
 
 use std::collections::VecDeque;
 use std::fmt::{self, Write};
-use std::time::SystemTime;
 
-use chrono::{DateTime, SecondsFormat, Utc};
+use jiff::Timestamp;
 use parking_lot::Mutex;
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};
@@ -38,9 +37,7 @@ pub(super) fn layer<S: Subscriber + for<'a> LookupSpan<'a>>() -> impl Layer<S> {
 
 impl<S: Subscriber> Layer<S> for Recorder {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
-        let time =
-            DateTime::<Utc>::from(SystemTime::now()).to_rfc3339_opts(SecondsFormat::Millis, true);
-        let mut line = Line(format!("{time} {}", event.metadata().level()));
+        let mut line = Line(format!("{:.3} {}", Timestamp::now(), event.metadata().level()));
         event.record(&mut line);
         let mut lines = LINES.lock();
         if lines.len() == LINES_MAX {

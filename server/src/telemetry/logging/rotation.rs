@@ -11,9 +11,11 @@ use std::path::{Path, PathBuf};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use chrono::{DateTime, Local, NaiveDateTime, Utc};
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use jiff::Timestamp;
+use jiff::civil::DateTime;
+use jiff::tz::TimeZone;
 use kvorum_disk::{Disk, RealDisk};
 
 use super::writer::LineSink;
@@ -145,11 +147,7 @@ impl OldNames {
     /// A name with the present time that no file has.
     fn next(&self, local_time: bool) -> PathBuf {
         loop {
-            let now = Utc::now();
-            let time = match local_time {
-                true => DateTime::<Local>::from(now).format(TIME_FORMAT).to_string(),
-                false => now.format(TIME_FORMAT).to_string(),
-            };
+            let time = wall_clock(local_time).strftime(TIME_FORMAT);
             let path = self.dir.join(format!("{}{time}{}", self.prefix, self.suffix));
             let compressed = path.with_added_extension("gz");
             if !path.exists() && !compressed.exists() {
@@ -160,7 +158,7 @@ impl OldNames {
     }
 
     /// The old files with their times, newest first.
-    fn list(&self) -> io::Result<Vec<(NaiveDateTime, PathBuf)>> {
+    fn list(&self) -> io::Result<Vec<(DateTime, PathBuf)>> {
         let mut found = Vec::new();
         for entry in fs::read_dir(&self.dir)? {
             let path = entry?.path();
@@ -169,7 +167,7 @@ impl OldNames {
             let time = name.strip_suffix(COMPRESSED).unwrap_or(&name);
             let time = time.strip_prefix(&self.prefix);
             let time = time.and_then(|time| time.strip_suffix(self.suffix.as_str()));
-            let time = time.and_then(|time| NaiveDateTime::parse_from_str(time, TIME_FORMAT).ok());
+            let time = time.and_then(|time| DateTime::strptime(TIME_FORMAT, time).ok());
             found.extend(time.map(|time| (time, path)));
         }
         found.sort();
@@ -181,12 +179,9 @@ impl OldNames {
     /// rotation.
     fn clean(&self, rotation: &Rotation) {
         let Ok(files) = self.list() else { return };
-        let now = match rotation.local_time {
-            true => Local::now().naive_local(),
-            false => Utc::now().naive_utc(),
-        };
+        let now = wall_clock(rotation.local_time);
         for (index, (time, path)) in files.into_iter().enumerate() {
-            let age = (now - time).to_std().unwrap_or_default();
+            let age = Duration::try_from(now.duration_since(time)).unwrap_or_default();
             let is_over = rotation.backups_max.is_some_and(|most| index >= most)
                 || rotation.age_max.is_some_and(|most| age > most);
             let is_compressed = path.to_string_lossy().ends_with(COMPRESSED);
@@ -197,6 +192,12 @@ impl OldNames {
             }
         }
     }
+}
+
+/// The present date and time, in the local zone or in UTC.
+fn wall_clock(is_local: bool) -> DateTime {
+    let zone = if is_local { TimeZone::system() } else { TimeZone::UTC };
+    zone.to_datetime(Timestamp::now())
 }
 
 /// Replaces a file by a compressed one. A crash leaves the file, and at worst an incomplete copy beside it.

@@ -6,12 +6,13 @@ use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{BufRead, BufReader, Lines};
 use std::process::{Child, ChildStdout, Stdio};
+use std::time::{Duration, UNIX_EPOCH};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use chrono::{DateTime, Local};
 use clap::ArgMatches;
+use jiff::Timestamp;
 use kvorum_client::api::etcdserverpb::RangeRequest;
 use kvorum_client::api::mvccpb::KeyValue;
 use kvorum_client::{
@@ -31,7 +32,7 @@ const USE_BACKUP: &str = "repeat the command with --from and a backup or its loc
 #[derive(Clone, Copy)]
 pub enum When {
     Revision(i64),
-    Time(DateTime<Local>),
+    Time(Timestamp),
 }
 
 pub struct Listing {
@@ -71,7 +72,8 @@ impl Listing {
         let revision = match when {
             When::Revision(revision) => revision,
             When::Time(time) => {
-                let found = client.revision_at(time.into()).await;
+                let since_epoch = Duration::from_secs(times::unix_seconds(time));
+                let found = client.revision_at(UNIX_EPOCH + since_epoch).await;
                 let revision = found.map_err(|error| explained(error, USE_BACKUP))?;
                 times::check_revision(revision).map_err(Failure::error)?
             }
@@ -99,7 +101,7 @@ impl Listing {
         command.args(["snapshot", "dump", source, "--prefix"]).arg(prefix).stdout(Stdio::piped());
         match when {
             When::Revision(revision) => command.arg(format!("--to-revision={revision}")),
-            When::Time(time) => command.arg(format!("--to-time={}", times::format(&time))),
+            When::Time(time) => command.arg(format!("--to-time={}", times::format(time))),
         };
         // A later one overrides this.
         command.arg(format!("--backup-cluster={own_cluster}"));

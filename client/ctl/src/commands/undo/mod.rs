@@ -13,7 +13,6 @@ use std::collections::BTreeMap;
 use std::io::Write;
 
 use bytes::Bytes;
-use chrono::Local;
 use clap::{ArgMatches, Command};
 use kvorum_client::api::etcdserverpb::RangeRequest;
 use kvorum_client::{Client, Error, prefix_request, times};
@@ -72,7 +71,7 @@ pub async fn run(matches: &ArgMatches) -> Result {
         errln!("{warning}");
     }
     if let When::Time(time) = when {
-        errln!("At {}: revision {}", times::format(&time), earlier.revision);
+        errln!("At {}: revision {}", times::format(time), earlier.revision);
     }
 
     let options = options(matches);
@@ -133,7 +132,7 @@ async fn list_present(client: &Client, prefix: Bytes, options: Options) -> Resul
 /// Prints the flags that write the changes of a preview, which compared `target` with revision `at`.
 fn print_how_to_write(target: When, at: i64) -> Result {
     let to = match target {
-        When::Time(time) => times::format(&time),
+        When::Time(time) => times::format(time),
         When::Revision(revision) => revision.to_string(),
     };
     let advice = format!(
@@ -195,6 +194,6 @@ fn when(text: &str) -> Result<When> {
         _ if text.is_empty() => {
             Err(Failure::usage("undo command needs --to with a time or a revision"))
         }
-        _ => times::parse(text, &Local::now()).map(When::Time).map_err(Failure::usage),
+        _ => times::parse(text).map(When::Time).map_err(Failure::usage),
     }
 }
