@@ -168,7 +168,6 @@ enums! {
     mvcc::RestoreError { Invalid { what: String }, File(mvcc::FileError) }
     peer::url::Address { Tcp { host: String, port: u16 }, Unix(PathBuf) }
     peer::url::Scheme { Http, Https, Unix, Unixs }
-    peer::url::UrlError { Missing, Scheme(String), HostPort(String), Path(String), Socket(String) }
     tls::Allowed { Any, CommonNames(Vec<String>), Hostnames(Vec<String>) }
     tls::ProtocolError { Version(String), Order, CipherSuite { name: String, known: Vec<String> }, FixedSuites }
     tls::Refreshed { Unchanged, Replaced, Failed(tls::TlsError) }

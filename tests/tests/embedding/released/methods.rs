@@ -252,7 +252,6 @@ methods! {
         http(&str, u16) -> This; https(&str, u16) -> This; scheme(&This) -> peer::url::Scheme;
         address(&This) -> &peer::url::Address; as_str(&This) -> &str; is_tls(&This) -> bool; host(&This) -> &str;
         is_bindable(&This) -> bool; has_host(&This) -> bool; parse_list(&str) -> Result<Vec<This>, peer::url::UrlError>;
-        are_same(&[This], &[This]) -> bool;
     }
     pool::Buffer {
         extend_from_slice(&mut This, &[u8]); reserve(&mut This, usize); as_vec(&mut This) -> &mut Vec<u8>;
