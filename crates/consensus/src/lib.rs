@@ -192,9 +192,7 @@ pub use self::member::lifecycle::{
     NotStarted, StartSettings, clear_member_dir, has_member_data, is_cured_by_restart,
     last_wal_dir, remove_log_files, remove_member_files, start_member,
 };
-pub use self::member::offline::{
-    Bootstrap, BootstrapError, OldLayoutError, bootstrap_member, salvage, write_old_layout,
-};
+pub use self::member::offline::{Bootstrap, BootstrapError, bootstrap_member, salvage};
 pub use self::member::{
     DiskCheck, DiskWatch, Disks, Member, PROGRESS_CHECK_TIME_MAX, prefix_limit,
 };

@@ -35,9 +35,4 @@ impl Layout {
     pub fn state(&self) -> PathBuf {
         self.dir.join("state")
     }
-
-    /// The directory in which versions 0.1.0 and 0.2.0 keep their checkpoints.
-    pub fn old_checkpoints(&self) -> PathBuf {
-        self.dir.join("checkpoint")
-    }
 }

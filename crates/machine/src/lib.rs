@@ -11,7 +11,6 @@
 //! ```text
 //! compat          deprecated items of versions 0.1.0 and 0.2.0
 //! open, install   load the state from a checkpoint, at a start or after a transfer
-//! old_layout      converts the directories of versions 0.1.0 and 0.2.0, and writes them again
 //! machine         applies entries in order, returns outcomes, publishes and pins the state
 //! command         executes the commands of an entry: entry -> command -> mvcc write transaction -> outcome
 //! txn             the commands on keys: put, delete_range, transactions; etcd's reads in a transaction
@@ -44,7 +43,6 @@ mod leadership;
 mod leases;
 mod machine;
 mod member;
-pub mod old_layout;
 mod open;
 mod operations;
 mod outcome;
@@ -68,7 +66,7 @@ pub use checkpoint::{
     CheckpointError, CheckpointInfo, CheckpointReader, CheckpointReceiver, CheckpointStep,
     CheckpointWriter, Checkpoints, EmptyState, ForeignBackup, HeaderError, IncrementError,
     InitialBlocks, InitialLease, InitialState, NamedBase, PendingCheckpoint, Progress, RESTORED_AT,
-    SnapshotBase, bootstrap,
+    SnapshotBase, SnapshotFile, bootstrap,
 };
 pub use command::{BATCH_FORMAT_VERSION, COMMAND_FORMAT_VERSION, CommandObserver};
 pub use command_error::CommandError;
@@ -84,7 +82,9 @@ pub use leadership::{LEADERSHIPS_MAX, Leadership};
 pub use leases::LeaseListener;
 pub use machine::{Applying, Machine, Payload};
 pub use member::{Member, MemberSeed};
-pub use open::{LogEvidence, LogExtent, OpenError, Opened, Origin, RejectedState, open};
+pub use open::{
+    LogEvidence, LogExtent, OpenError, Opened, Origin, RejectedState, open, open_or_import,
+};
 pub use outcome::{BatchOutcome, Outcome, Reply};
 pub use pin::Pin;
 pub use range::RangeError;

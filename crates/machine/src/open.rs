@@ -4,12 +4,12 @@
 //! read. If that manifest cannot be used, the one before it is: the log reaches back to it. If the log is complete, the
 //! state can also begin empty. The caller then applies the rest of the log, from [`Machine::applied`] on.
 //!
-//! A checkpoint of the [old layout](crate::old_layout) counts like a manifest, and is converted first.
+//! A [`SnapshotFile`] that the caller offers counts like a manifest, and is imported if it is the one to use.
 //!
 //! Manifests, and the segments that they name, are deleted only after a state has been opened.
 
 use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -18,8 +18,7 @@ use kvorum_mvcc as mvcc;
 use kvorum_types::Position;
 
 use crate::checkpoint::{
-    CheckpointError, CheckpointInfo, Checkpoints, Loaded, Manifest, convert, manifest_files,
-    old_checkpoint_files,
+    CheckpointError, CheckpointInfo, Checkpoints, Loaded, Manifest, SnapshotFile, manifest_files,
 };
 use crate::layout::Layout;
 use crate::machine::Machine;
@@ -50,8 +49,8 @@ pub struct Opened {
 pub enum Origin {
     /// The manifest at this position.
     Checkpoint(Position),
-    /// The checkpoint of the old layout at this position.
-    Converted(Position),
+    /// The snapshot file at this position.
+    Imported(Position),
     /// An empty store: the log is applied from its beginning.
     Nothing,
 }
@@ -60,9 +59,7 @@ impl fmt::Display for Origin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Origin::Checkpoint(position) => write!(f, "the checkpoint at {position}"),
-            Origin::Converted(position) => {
-                write!(f, "the checkpoint of the old layout at {position}")
-            }
+            Origin::Imported(position) => write!(f, "the snapshot file at {position}"),
             Origin::Nothing => f.write_str("an empty store"),
         }
     }
@@ -94,40 +91,14 @@ pub enum OpenError {
         /// The checkpoints that were rejected, in the order they were checked.
         refused: Vec<RejectedState>,
     },
-    /// The directory has the old layout, and the disk is too full for both.
-    #[error(
-        "converting {dir} to this version's layout needs {needed_bytes} bytes of free space, the disk has \
-         {available_bytes}; nothing was changed. Add space, or delete store-* there, which is only a copy"
-    )]
-    NoSpaceToConvert {
-        /// The member's directory.
-        dir: PathBuf,
-        /// The free space that the conversion needs.
-        needed_bytes: u64,
-        /// The free space of the disk.
-        available_bytes: u64,
-    },
-    /// The disk is too full for a checkpoint of the old layout.
-    #[error(
-        "a checkpoint in {dir} needs {needed_bytes} bytes of free space, the disk has {available_bytes}; nothing was \
-         changed"
-    )]
-    NoSpaceForOldLayout {
-        /// The directory of the checkpoint.
-        dir: PathBuf,
-        /// The length of the checkpoint.
-        needed_bytes: u64,
-        /// The free space of the disk.
-        available_bytes: u64,
-    },
     /// A file could not be read or written, or is of a newer version.
     #[error(transparent)]
     Checkpoint(#[from] CheckpointError),
 }
 
 /// A state that a start may begin with.
-enum Candidate {
-    Old(PathBuf),
+enum Candidate<'a> {
+    File(&'a SnapshotFile),
     Manifest(CheckpointInfo),
 }
 
@@ -138,14 +109,24 @@ pub fn open(
     options: mvcc::Config,
     log: LogExtent,
 ) -> Result<Opened, OpenError> {
+    open_or_import(disk, dir, options, log, &[])
+}
+
+/// Like [`open`], but one of `files` is imported if it is newer than every intact manifest. The files are not changed.
+pub fn open_or_import(
+    disk: Arc<dyn Disk>,
+    dir: &Path,
+    options: mvcc::Config,
+    log: LogExtent,
+    files: &[SnapshotFile],
+) -> Result<Opened, OpenError> {
     let checkpoints = Checkpoints::find(disk.clone(), dir, options)?;
     let mut refused: Vec<RejectedState> =
         checkpoints.take_unreadable().into_iter().map(RejectedState).collect();
-    let old = old_checkpoint_files(&*disk, &Layout { dir: dir.to_owned() })?;
-    let old = old.into_iter().map(|(index, path)| (index, Candidate::Old(path)));
+    let files = files.iter().map(|file| (file.index, Candidate::File(file)));
     let own = checkpoints.newest_first().into_iter().rev();
     let own = own.map(|info| (info.position.index, Candidate::Manifest(info)));
-    let mut candidates: Vec<(u64, Candidate)> = old.chain(own).collect();
+    let mut candidates: Vec<(u64, Candidate<'_>)> = files.chain(own).collect();
     candidates.sort_by_key(|(index, _)| *index);
 
     let (origin, loaded) = loop {
@@ -168,23 +149,23 @@ pub fn open(
 
 fn load(
     disk: &dyn Disk,
-    candidate: Candidate,
+    candidate: Candidate<'_>,
     checkpoints: &Checkpoints,
 ) -> Result<(Origin, Loaded), CheckpointError> {
     match candidate {
         Candidate::Manifest(info) => {
             Ok((Origin::Checkpoint(info.position), checkpoints.load(&info)?))
         }
-        Candidate::Old(path) => {
+        Candidate::File(file) => {
             checkpoints.remove_unnamed()?;
-            let converted = convert(disk, &path, checkpoints);
-            let converted = converted.inspect_err(|_| checkpoints.free_all_unused())?;
-            Ok((Origin::Converted(converted.position()), converted.into_loaded()))
+            let imported = file.import(disk, checkpoints);
+            let imported = imported.inspect_err(|_| checkpoints.free_all_unused())?;
+            Ok((Origin::Imported(imported.position()), imported.into_loaded()))
         }
     }
 }
 
-/// The facts about a member's log that its manifests and checkpoints prove. They are read before the log or the state
+/// The facts about a member's log that its manifests and snapshot files prove. They are read before the log or the state
 /// is opened.
 ///
 /// A manifest says if the log had synced its entry when it was written. A log that ends before such an entry has lost
@@ -197,13 +178,17 @@ pub struct LogEvidence {
 
 impl LogEvidence {
     /// Reads the names of the files below `dir`, and the header of the newest manifest. Changes nothing.
-    pub fn read(disk: &dyn Disk, dir: &Path) -> Result<LogEvidence, OpenError> {
+    pub fn read(
+        disk: &dyn Disk,
+        dir: &Path,
+        files: &[SnapshotFile],
+    ) -> Result<LogEvidence, OpenError> {
         let layout = Layout { dir: dir.to_owned() };
-        let old = old_checkpoint_files(disk, &layout)?.pop().map(|(index, _)| index);
+        let file_index = files.iter().map(|file| file.index).max();
         let newest = manifest_files(disk, &layout)?.pop();
-        let has_state = old.is_some() || newest.is_some();
+        let has_state = file_index.is_some() || newest.is_some();
         // An older manifest proves nothing: a newer snapshot may have replaced the log.
-        let newest = newest.filter(|(name, _)| Some(name.index) >= old);
+        let newest = newest.filter(|(name, _)| Some(name.index) >= file_index);
         let manifest = match newest.map(|(_, path)| Manifest::read(disk, &path)).transpose() {
             Err(error) if error.is_corruption() => None,
             read => read?,

@@ -1,6 +1,6 @@
 //! Gets the newest state out of the files of a member that does not start, without changing them.
 //!
-//! A **base** is a manifest, a checkpoint of the old layout or the empty state. The readable log entries that follow it
+//! A **base** is a manifest, a snapshot file or the empty state. The readable log entries that follow it
 //! without a gap are applied to it. Of the bases that get furthest, the one that has lost least is taken. All work
 //! happens on copies, in a scratch directory.
 //!
@@ -9,7 +9,7 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use kvorum_disk::Disk;
@@ -18,8 +18,7 @@ use kvorum_mvcc as mvcc;
 use kvorum_types::{ClusterId, LeaseId, Position};
 
 use crate::checkpoint::{
-    Backup, CheckpointError, Checkpoints, Loaded, Manifest, convert, manifest_files,
-    old_checkpoint_files, read_state,
+    Backup, CheckpointError, Checkpoints, Loaded, Manifest, SnapshotFile, manifest_files,
 };
 use crate::fatal::FatalError;
 use crate::layout::Layout;
@@ -106,7 +105,7 @@ pub enum SalvageError {
 /// A state to which entries are applied.
 enum Base {
     Empty,
-    Old(Position, PathBuf),
+    File(Position, SnapshotFile),
     Manifest(Box<Manifest>),
 }
 
@@ -114,7 +113,7 @@ impl Base {
     fn position(&self) -> Option<Position> {
         match self {
             Base::Empty => None,
-            Base::Old(position, _) => Some(*position),
+            Base::File(position, _) => Some(*position),
             Base::Manifest(manifest) => Some(manifest.info.position),
         }
     }
@@ -135,18 +134,19 @@ fn reach(position: Option<Position>, log: &impl ReadableLog) -> Option<Position>
     }
 }
 
-/// Salvages the state of the member whose files are below `dir`. `scratch` is an empty directory, which must stay until
-/// the backup has been read.
+/// Salvages the state of the member whose files are below `dir`, or from one of `files`. `scratch` is an empty directory,
+/// which must stay until the backup has been read.
 pub fn salvage(
     disk: Arc<dyn Disk>,
     (dir, scratch): (&Path, &Path),
+    files: &[SnapshotFile],
     cluster: ClusterId,
     log: &mut impl ReadableLog,
 ) -> Result<Salvaged, SalvageError> {
     let scratch = Checkpoints::find(disk.clone(), scratch, mvcc::Config::default())?;
     let member = Layout { dir: dir.to_owned() };
     let mut salvage = Salvage { disk, member, scratch, rejected: Vec::new() };
-    let mut bases = salvage.bases()?;
+    let mut bases = salvage.bases(files)?;
     // Of bases that get equally far, the last one is tried first: it needs the fewest entries.
     bases.sort_by_cached_key(|base| reach(base.position(), log).map(|last| last.index));
     let mut best: Option<(Position, Origin, Loaded, Losses)> = None;
@@ -207,16 +207,15 @@ struct Salvage {
 
 impl Salvage {
     /// The bases whose header verifies, oldest first.
-    fn bases(&mut self) -> Result<Vec<Base>, CheckpointError> {
+    fn bases(&mut self, files: &[SnapshotFile]) -> Result<Vec<Base>, CheckpointError> {
         let disk = &*self.disk;
-        let old = old_checkpoint_files(disk, &self.member)?.into_iter();
-        let old = old.map(|(_, path)| {
-            Ok(Base::Old(read_state(disk, &path)?.applied.unwrap_or_default(), path))
+        let files = files.iter().map(|file| {
+            Ok(Base::File(file.read_state(disk)?.applied.unwrap_or_default(), file.clone()))
         });
         let own = manifest_files(disk, &self.member)?.into_iter();
         let own = own.map(|(_, path)| Ok(Base::Manifest(Manifest::read(disk, &path)?.into())));
         let mut bases = vec![Base::Empty];
-        for base in old.chain(own) {
+        for base in files.chain(own) {
             match base {
                 Ok(base) => bases.push(base),
                 Err(error) => self.rejected.push(RejectedState(error)),
@@ -231,9 +230,9 @@ impl Salvage {
             Base::Empty => {
                 Ok((Origin::Nothing, Loaded::empty(self.scratch.segments()), Losses::default()))
             }
-            Base::Old(position, path) => {
-                let converted = convert(&*self.disk, &path, &self.scratch)?;
-                Ok((Origin::Converted(position), converted.into_loaded(), Losses::default()))
+            Base::File(position, file) => {
+                let imported = file.import(&*self.disk, &self.scratch)?;
+                Ok((Origin::Imported(position), imported.into_loaded(), Losses::default()))
             }
             Base::Manifest(manifest) => {
                 let (loaded, losses) = self.copy_manifest(&manifest)?;

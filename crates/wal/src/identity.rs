@@ -22,7 +22,7 @@ const FILE_BYTES: usize = CRC_OFFSET + size_of::<u32>();
 /// The format version of the identity file. Every version reads this file first, so it tells an older one to keep away
 /// from a data directory whose layout it does not know.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum IdentityFormat {
+enum IdentityFormat {
     /// Versions 0.1.0 and 0.2.0 open the log.
     V1,
     /// Versions 0.1.0 and 0.2.0 refuse the log. The fields are unchanged. New logs have this version.
@@ -45,15 +45,11 @@ pub fn identity(disk: &dyn Disk, dir: &Path) -> Result<Option<Identity>, OpenErr
     Ok(read(disk, dir)?.map(|(_, identity)| identity))
 }
 
-/// Changes the format version of the identity file in `dir`, if there is one. Durable on return.
-pub fn set_identity_format(
-    disk: &dyn Disk,
-    dir: &Path,
-    format: IdentityFormat,
-) -> Result<(), OpenError> {
+/// Raises the identity file in `dir` to the current format version, if there is such a file. Durable on return.
+pub fn raise_identity_format(disk: &dyn Disk, dir: &Path) -> Result<(), OpenError> {
     match read(disk, dir)? {
-        Some((found, identity)) if found != format => write_as(disk, dir, format, identity),
-        _ => Ok(()),
+        Some((IdentityFormat::V1, identity)) => write_as(disk, dir, IdentityFormat::V2, identity),
+        Some((IdentityFormat::V2, _)) | None => Ok(()),
     }
 }
 

@@ -68,7 +68,7 @@ pub mod inspect;
 
 pub use entry_index::SegmentSize;
 pub use errors::{OpenError, is_closed};
-pub use identity::{Identity, IdentityFormat, identity, set_identity_format};
+pub use identity::{Identity, identity, raise_identity_format};
 pub use log::{Log, Read};
 pub use log_state::{LogEntry, Vote};
 pub use options::Options;

@@ -55,7 +55,7 @@ impl Rig {
 
     /// The machine of a member that starts on existing files.
     pub fn open(disk: FaultyDisk, log: LogExtent) -> Result<Rig, OpenError> {
-        let opened = kvorum_machine::open(Arc::new(disk.clone()), &member_dir(), options(), log)?;
+        let opened = kvorum_upgrade::open(Arc::new(disk.clone()), &member_dir(), options(), log)?;
         let Opened { machine, maintainer, checkpoints, .. } = opened;
         Ok(Rig { disk, machine, maintainer, checkpoints })
     }

@@ -161,6 +161,11 @@ const PACKAGES: &[Package] = &[
         layers: &[CORE, &["arc-swap", "prost", "sha2"]],
     },
     Package {
+        folder: "crates/upgrade",
+        workspace: &["disk", "machine", "mvcc", "types", "wal"],
+        layers: &[CORE, &["zstd"]],
+    },
+    Package {
         folder: "crates/etcd-data",
         workspace: &["auth", "disk", "machine", "mvcc", "proto", "types"],
         layers: &[CORE, &["flate2", "prost", "serde", "serde_json", "sha2"]],
@@ -187,6 +192,7 @@ const PACKAGES: &[Package] = &[
             "pool",
             "proto",
             "types",
+            "upgrade",
             "wal",
             "witness",
         ],
@@ -260,6 +266,7 @@ const PACKAGES: &[Package] = &[
             "random",
             "server",
             "types",
+            "upgrade",
             "wal",
         ],
         // base64 is needed because the fuzz targets include a source file of `kvorumctl`.

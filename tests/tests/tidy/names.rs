@@ -7,7 +7,7 @@ use crate::Finding;
 use crate::source::Source;
 
 /// Crates that are driven by step functions, and reach files only through `disk`.
-const STEPPED_CRATES: [&str; 13] = [
+const STEPPED_CRATES: [&str; 14] = [
     "crates/auth",
     "crates/consensus",
     "crates/etcd-data",
@@ -18,6 +18,7 @@ const STEPPED_CRATES: [&str; 13] = [
     "crates/pool",
     "crates/proto",
     "crates/types",
+    "crates/upgrade",
     "crates/wal",
     "crates/watch",
     "crates/witness",
@@ -91,10 +92,10 @@ const PARSING_FILES: &[&str] = &[
     "crates/machine/src/checkpoint/reader.rs",
     "crates/machine/src/checkpoint/receiver.rs",
     "crates/machine/src/checkpoint/scanner.rs",
+    "crates/machine/src/checkpoint/snapshot_file.rs",
     "crates/machine/src/cluster.rs",
     "crates/machine/src/command.rs",
     "crates/machine/src/leases.rs",
-    "crates/machine/src/old_layout.rs",
     "crates/machine/src/state.rs",
     "crates/mvcc/src/open.rs",
     "crates/mvcc/src/record.rs",

@@ -24,6 +24,9 @@ pub enum StartError {
     /// The state could not be opened or rebuilt.
     #[error("cannot open the state: {0}")]
     Machine(#[from] machine::OpenError),
+    /// The disk is too full to convert the data directory of an earlier release.
+    #[error("cannot open the state: {0}")]
+    NoSpaceToConvert(kvorum_upgrade::NoSpace),
     /// The member failed while it replayed or extended its log.
     #[error("the member failed during its start: {0}")]
     Fatal(#[from] FatalError),
@@ -39,6 +42,17 @@ pub enum StartError {
     /// This member was removed from the cluster.
     #[error("{REMOVED}")]
     Removed,
+}
+
+impl From<kvorum_upgrade::ConversionError> for StartError {
+    fn from(error: kvorum_upgrade::ConversionError) -> StartError {
+        use kvorum_upgrade::ConversionError;
+        match error {
+            ConversionError::Log(error) => StartError::Log(error),
+            ConversionError::Files(error) => StartError::Machine(error.into()),
+            ConversionError::NoSpace(space) => StartError::NoSpaceToConvert(space),
+        }
+    }
 }
 
 impl StartError {

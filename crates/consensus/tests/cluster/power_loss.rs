@@ -1,18 +1,14 @@
-//! A loss of power at every disk operation of a checkpoint with its purge, and of a conversion in both directions.
+//! A loss of power at every disk operation of a checkpoint with its purge.
 
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use kvorum_consensus::{OldLayoutError, write_old_layout};
-use kvorum_disk::{Disk, FaultyDisk, Op, OpKind};
+use kvorum_disk::{FaultyDisk, Op, OpKind};
 use kvorum_types::MemberId;
-use kvorum_wal::{IdentityFormat, set_identity_format};
 use parking_lot::Mutex;
 
 use crate::harness::files::{
-    MEMBER, STATE, WAL, assert_manifests_are_intact, checkpoints, corrupt, files_in, manifests,
-    purged,
+    WAL, assert_manifests_are_intact, checkpoints, corrupt, files_in, manifests,
 };
 use crate::harness::{
     Cluster, Network, Node, PATIENCE, Plan, eventually, grant, now, put_leased, simulate,
@@ -115,100 +111,6 @@ fn a_checkpoint_and_its_purge_lose_nothing_at_any_operation() {
             assert_has_keys(&all, count, &format!("before {op}")).await;
             manifests(&part).last().inspect(|newest| corrupt(&part, newest));
             assert_has_keys(&part, count, &format!("before {op}, with corruption")).await;
-        }
-    });
-}
-
-/// The disk of a killed member whose log is purged, and has entries after the newest checkpoint. Also its key count.
-async fn purged_directory() -> (FaultyDisk, usize) {
-    let (mut cluster, count) = (start_member().await, AtomicUsize::new(0));
-    let node = cluster.take(ID);
-    put_until_purged(&node, &count).await;
-    let count = count.into_inner();
-    node.put(&format!("key{count}"), &value(count)).await.expect("a put");
-    let disk = node.lose_power(0).await;
-    assert!(purged(&disk).is_some());
-    (disk, count + 1)
-}
-
-fn go_back(disk: &FaultyDisk) -> Result<(), OldLayoutError> {
-    write_old_layout(Arc::new(disk.clone()), Path::new(MEMBER), Path::new(WAL)).map(drop)
-}
-
-/// True if versions 0.1.0 and 0.2.0 open the directory.
-fn is_open_to_old_versions(disk: &FaultyDisk) -> bool {
-    let copy = disk.fork();
-    set_identity_format(&copy, Path::new(WAL), IdentityFormat::V1).expect("it works");
-    copy.counts().changes == 0
-}
-
-/// Checks that every version that opens the directory finds all keys, and that a start leaves only the new layout.
-async fn assert_all_versions_have_keys(disk: &FaultyDisk, count: usize, what: &str) {
-    if is_open_to_old_versions(disk) {
-        let old_part = disk.fork();
-        if old_part.exists(Path::new(STATE)).expect("it works") {
-            old_part.remove_dir_all(Path::new(STATE)).expect("it works");
-        }
-        assert_has_keys(&old_part, count, &format!("{what}, from the old layout alone")).await;
-    }
-    let converted = assert_has_keys(disk, count, what).await;
-    assert!(!is_open_to_old_versions(&converted), "{what}");
-    let is_old = kvorum_machine::old_layout::is_present(&converted, Path::new(MEMBER));
-    assert!(!is_old.expect("it works"), "{what}");
-}
-
-#[test]
-fn a_conversion_loses_nothing_at_any_operation() {
-    simulate(|| async {
-        let (old, count) = purged_directory().await;
-        go_back(&old).expect("the way back");
-        let store = Path::new(MEMBER).join("store-1");
-        old.create_dir_all(&store).expect("it works");
-        old.set_contents(&store.join("blocks"), b"a copy").expect("it works");
-        old.set_contents(&Path::new(MEMBER).join("CURRENT"), b"store-1").expect("it works");
-        for changes in 0.. {
-            let (disk, network) = (old.fork(), Network::default());
-            disk.halt_after(changes);
-            let started = Node::start(&Plan::small_log(1), ID, &network, disk.clone()).await;
-            let is_complete = started.is_ok();
-            if let Ok(node) = started {
-                node.stop().await;
-            }
-            for image in after_power_loss(&disk, changes) {
-                assert_all_versions_have_keys(&image, count, &format!("after {changes} changes"))
-                    .await;
-            }
-            if is_complete {
-                assert!(changes > 10 && !is_open_to_old_versions(&disk), "{changes} changes");
-                return;
-            }
-        }
-    });
-}
-
-#[test]
-fn the_way_back_loses_nothing_at_any_operation_and_can_be_repeated() {
-    simulate(|| async {
-        let (new, count) = purged_directory().await;
-        for changes in 0.. {
-            let disk = new.fork();
-            disk.halt_after(changes);
-            let is_complete = go_back(&disk).is_ok();
-            let what = format!("after {changes} changes");
-            for image in after_power_loss(&disk, changes) {
-                assert!(!is_complete || is_open_to_old_versions(&image), "{what}");
-                assert_all_versions_have_keys(&image, count, &what).await;
-                go_back(&image).unwrap_or_else(|error| panic!("{what}: {error}"));
-                assert!(
-                    is_open_to_old_versions(&image) && files_in(&image, STATE).is_empty(),
-                    "{what}"
-                );
-                assert_has_keys(&image, count, &format!("{what}, repeated")).await;
-            }
-            if is_complete {
-                assert!(changes > 5, "{changes} changes");
-                return;
-            }
         }
     });
 }

@@ -8,7 +8,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use bytes::Bytes;
 use kvorum_disk::{Disk, DiskFile, KnownFiles, RemovedFiles};
 use kvorum_lease::Table;
 use kvorum_mvcc as mvcc;
@@ -17,11 +16,8 @@ use kvorum_types::LeaseId;
 use parking_lot::Mutex;
 
 use super::format::CheckpointError;
-use super::manifest::{
-    CheckpointInfo, Manifest, ManifestName, manifest_files, old_checkpoint_files,
-};
+use super::manifest::{CheckpointInfo, Manifest, ManifestName, manifest_files};
 use super::retention::{RetainedCheckpoints, StoredCheckpoint};
-use super::scanner;
 use crate::layout::{Layout, TEMPORARY_PATTERNS};
 use crate::reader::AppliedReader;
 use crate::state::State;
@@ -94,19 +90,6 @@ impl Checkpoints {
     /// All durable checkpoints, the newest first.
     pub fn newest_first(&self) -> Vec<CheckpointInfo> {
         self.shared.retained.lock().known.iter().rev().map(|known| known.info.clone()).collect()
-    }
-
-    /// The memberships in all checkpoints whose header is readable, those of the old layout included; newest last.
-    pub fn memberships(&self) -> Vec<Bytes> {
-        let layout =
-            Layout { dir: self.shared.dir.parent().unwrap_or(&self.shared.dir).to_owned() };
-        let disk = &*self.shared.disk;
-        let old = old_checkpoint_files(disk, &layout).unwrap_or_default();
-        let old = old.iter().filter_map(|(_, path)| scanner::read_state(disk, path).ok());
-        let own = self.newest_first().into_iter().map(|info| info.membership);
-        let mut all: Vec<_> = old.map(|state| state.membership).chain(own).flatten().collect();
-        all.sort_by_key(|(position, _)| *position);
-        all.into_iter().map(|(_, encoded)| encoded).collect()
     }
 
     /// The checkpoint to start from if the newest turns out corrupt: the second newest intact one at or below the

@@ -19,10 +19,6 @@ use crate::state::State;
 
 const PREFIX: &str = "manifest-";
 
-pub(crate) const OLD_SUFFIX: &str = ".ckpt";
-/// The suffix that 0.1.0 and 0.2.0 give to a checkpoint that they found corrupt.
-const REFUSED_SUFFIX: &str = ".refused";
-
 /// The header of a checkpoint, and its manifest.
 #[derive(Clone, Debug)]
 pub struct CheckpointInfo {
@@ -70,6 +66,12 @@ pub(crate) fn manifest_files(
     Ok(files)
 }
 
+/// The log index in the name of the newest manifest below a member's directory, corrupt or not. Changes nothing.
+pub fn newest_manifest_index(disk: &dyn Disk, dir: &Path) -> Result<Option<u64>, CheckpointError> {
+    let newest = manifest_files(disk, &Layout { dir: dir.to_owned() })?.pop();
+    Ok(newest.map(|(name, _)| name.index))
+}
+
 /// The verified header of a manifest.
 pub(crate) struct Manifest {
     pub(crate) info: CheckpointInfo,
@@ -115,22 +117,8 @@ impl Manifest {
     }
 }
 
-/// The checkpoint files of the [old layout](crate::old_layout), corrupt ones included, each with the index in its name;
-/// newest last.
-pub(crate) fn old_checkpoint_files(
-    disk: &dyn Disk,
-    layout: &Layout,
-) -> Result<Vec<(u64, PathBuf)>, CheckpointError> {
-    let dir = layout.old_checkpoints();
-    let file = |name: &String| {
-        let index = name.strip_suffix(REFUSED_SUFFIX).unwrap_or(name).strip_suffix(OLD_SUFFIX)?;
-        Some((index.parse().ok()?, dir.join(name)))
-    };
-    Ok(names_in(disk, &dir)?.iter().filter_map(file).collect())
-}
-
 /// The names in a directory; none if it is missing.
-pub(crate) fn names_in(disk: &dyn Disk, dir: &Path) -> Result<Vec<String>, CheckpointError> {
+fn names_in(disk: &dyn Disk, dir: &Path) -> Result<Vec<String>, CheckpointError> {
     let io = CheckpointError::io(dir);
     if disk.exists(dir).map_err(&io)? { disk.list(dir).map_err(io) } else { Ok(Vec::new()) }
 }

@@ -36,6 +36,7 @@ mod receiver;
 mod restore;
 mod retention;
 mod scanner;
+mod snapshot_file;
 mod stream;
 mod writer;
 
@@ -49,17 +50,15 @@ pub use format::{
     BACKUP_ALIGN_BYTES, BACKUP_DIGEST_BYTES, CHUNK_BYTES_MAX, CheckpointError, HeaderError,
     STATE_BYTES_MAX,
 };
-pub use manifest::CheckpointInfo;
-pub(crate) use manifest::{Manifest, OLD_SUFFIX, manifest_files, names_in, old_checkpoint_files};
+pub use manifest::{CheckpointInfo, newest_manifest_index};
+pub(crate) use manifest::{Manifest, manifest_files};
 pub use metadata::{BackupDigest, NamedBase};
 pub use outgoing::{Backup, ForeignBackup, Progress};
-pub(crate) use output::Output;
 pub use reader::CheckpointReader;
-pub(crate) use receiver::convert;
 pub use receiver::{Checkpoint, CheckpointReceiver, SnapshotBase};
 pub use restore::{
     Bootstrap, EmptyState, InitialBlocks, InitialLease, InitialState, RESTORED_AT, bootstrap,
 };
-pub(crate) use scanner::read_state;
+pub use snapshot_file::SnapshotFile;
 pub use stream::{BackupHead, BackupStream};
 pub use writer::{CheckpointStep, CheckpointWriter, PendingCheckpoint};

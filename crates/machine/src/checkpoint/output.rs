@@ -5,14 +5,13 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use kvorum_disk::{Disk, DiskFile, OpenMode};
 
-use super::format::{CheckpointError, Kind};
-use super::scanner::{Ending, Scanner};
+use super::format::CheckpointError;
 
 /// The most bytes written between two syncs, so that no single sync takes long and delays the log's own syncs.
 const SYNC_BYTES: u64 = 8 * 1024 * 1024;
 
-/// The file of a manifest, a checkpoint or backup.
-pub(crate) struct Output {
+/// The file of a manifest or a backup.
+pub(super) struct Output {
     file: Box<dyn DiskFile>,
     path: PathBuf,
     written_bytes: u64,
@@ -21,7 +20,7 @@ pub(crate) struct Output {
 
 impl Output {
     /// Opens a file to write behind what it has.
-    pub(crate) fn open(
+    pub(super) fn open(
         disk: &dyn Disk,
         path: &Path,
         mode: OpenMode,
@@ -32,13 +31,13 @@ impl Output {
         Ok(Output { file, path: path.to_owned(), written_bytes: bytes, synced_bytes: bytes })
     }
 
-    pub(crate) fn written_bytes(&self) -> u64 {
+    pub(super) fn written_bytes(&self) -> u64 {
         self.written_bytes
     }
 
     /// Writes the next bytes, and syncs the file if enough was written since the last sync. After an error they count as
     /// not written.
-    pub(crate) fn write(&mut self, bytes: &[u8]) -> Result<(), CheckpointError> {
+    pub(super) fn write(&mut self, bytes: &[u8]) -> Result<(), CheckpointError> {
         let written = self.file.write_all_at(self.written_bytes, &[bytes]);
         written.map_err(CheckpointError::io(&self.path))?;
         let before = self.written_bytes;
@@ -51,14 +50,14 @@ impl Output {
         Ok(())
     }
 
-    pub(crate) fn sync(&mut self) -> Result<(), CheckpointError> {
+    pub(super) fn sync(&mut self) -> Result<(), CheckpointError> {
         self.file.sync_data().map_err(CheckpointError::io(&self.path))?;
         self.synced_bytes = self.written_bytes;
         Ok(())
     }
 
     /// Reads at most `bytes_max` bytes from `offset` on. Returns no bytes at the end.
-    pub(crate) fn read_at(&self, offset: u64, bytes_max: usize) -> Result<Bytes, CheckpointError> {
+    pub(super) fn read_at(&self, offset: u64, bytes_max: usize) -> Result<Bytes, CheckpointError> {
         let left = usize::try_from(self.written_bytes - offset).unwrap_or(usize::MAX);
         let mut bytes = vec![0; bytes_max.min(left)];
         let read =
@@ -67,13 +66,7 @@ impl Output {
         Ok(bytes.into())
     }
 
-    /// Reads the file back from the medium, and verifies it as a checkpoint.
-    pub(crate) fn verify(&self) -> Result<(), CheckpointError> {
-        self.file.drop_cached(0, self.written_bytes);
-        Scanner::begin(&*self.file, &self.path, Kind::Stream, Ending::Bare)?.0.finish()
-    }
-
-    pub(crate) fn into_file(self) -> Box<dyn DiskFile> {
+    pub(super) fn into_file(self) -> Box<dyn DiskFile> {
         self.file
     }
 }

@@ -9,7 +9,6 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use kvorum_disk::{Disk, OpenMode};
 use kvorum_mvcc::{FileError, Listing, Opened, Restore, Revisions, Sealed, SegmentDirectory};
 use kvorum_types::{LeaseId, Position};
 
@@ -25,9 +24,6 @@ use crate::state::State;
 
 /// The name of a snapshot in errors.
 const SNAPSHOT: &str = "snapshot";
-
-/// The number of bytes that [`convert`] reads at a time.
-const READ_BYTES: usize = 1 << 20;
 
 /// A state of this member that a snapshot may continue.
 #[derive(Clone, Debug)]
@@ -68,8 +64,8 @@ impl Checkpoints {
         self.receiver(Path::new(SNAPSHOT), base)
     }
 
-    /// Starts to receive the bytes of a checkpoint file.
-    pub(crate) fn receive_file(&self, path: &Path) -> CheckpointReceiver {
+    /// Starts to receive the bytes of a snapshot file.
+    pub(super) fn receive_file(&self, path: &Path) -> CheckpointReceiver {
         self.receiver(path, None)
     }
 
@@ -269,25 +265,5 @@ impl Checkpoint {
 
     pub(crate) fn into_loaded(self) -> Loaded {
         *self.loaded
-    }
-}
-
-/// Converts a checkpoint file of the [old layout](crate::old_layout) into segments and a manifest, as if a peer had sent it.
-/// Durable on return.
-pub(crate) fn convert(
-    disk: &dyn Disk,
-    path: &Path,
-    checkpoints: &Checkpoints,
-) -> Result<Checkpoint, CheckpointError> {
-    let io = CheckpointError::io(path);
-    let file = disk.open(path, OpenMode::Read).map_err(&io)?;
-    let mut receiver = checkpoints.receive_file(path);
-    let mut buffer = vec![0; READ_BYTES];
-    loop {
-        let read = file.read_at(receiver.received_bytes(), &mut buffer).map_err(&io)?;
-        match buffer.get(..read) {
-            Some([]) | None => return receiver.finish(),
-            Some(bytes) => receiver.write(bytes)?,
-        }
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kvorum_auth::AuthState;
-use kvorum_disk::{Disk, DiskFile, OpenMode};
+use kvorum_disk::DiskFile;
 use kvorum_lease::Table;
 
 use super::format::{BACKUP_DIGEST_BYTES, CheckpointError, Header, Kind, padding_bytes};
@@ -31,12 +31,6 @@ pub(super) enum Ending {
     Sealed,
     /// Either of the two.
     Any,
-}
-
-/// The state in the header of a checkpoint file, without users and roles.
-pub(crate) fn read_state(disk: &dyn Disk, path: &Path) -> Result<State, CheckpointError> {
-    let file = disk.open(path, OpenMode::Read).map_err(CheckpointError::io(path))?;
-    Ok(Scanner::begin(&*file, path, Kind::Stream, Ending::Bare)?.2)
 }
 
 impl<'a> Scanner<'a> {

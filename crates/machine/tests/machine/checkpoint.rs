@@ -447,7 +447,7 @@ fn further_checkpoints_of_the_same_position_replace_the_first() {
 fn a_manifest_proves_a_synced_entry_only_if_its_writer_was_notified_of_it() {
     let mut fixture = populated(3);
     let evidence = |fixture: &Fixture| {
-        let evidence = LogEvidence::read(&fixture.disk, &member_dir()).unwrap();
+        let evidence = LogEvidence::read(&fixture.disk, &member_dir(), &[]).unwrap();
         (evidence.has_state(), evidence.synced_index())
     };
     assert_eq!(evidence(&fixture), (false, None));
@@ -465,7 +465,7 @@ fn a_manifest_that_cannot_be_read_is_not_taken_for_one_that_proves_nothing() {
     let mut fixture = populated(3);
     fixture.checkpoint().unwrap();
     fixture.disk.fail_next_on("manifest-", OpKind::Read, io::ErrorKind::Other);
-    LogEvidence::read(&fixture.disk, &member_dir()).unwrap_err();
+    LogEvidence::read(&fixture.disk, &member_dir(), &[]).unwrap_err();
 }
 
 /// The log may begin right after the corrupt checkpoint, and the previous one can still be used to rebuild the state.

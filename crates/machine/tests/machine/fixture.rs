@@ -88,9 +88,20 @@ impl Fixture {
         log: Vec<Payload>,
         purged: Option<u64>,
     ) -> Result<Fixture, OpenError> {
-        let extent = LogExtent { purged };
+        Fixture::importing(disk, options, log, purged, &[])
+    }
+
+    /// Opens a machine that may import one of `files`.
+    pub fn importing(
+        disk: FaultyDisk,
+        options: Config,
+        log: Vec<Payload>,
+        purged: Option<u64>,
+        files: &[kvorum_machine::SnapshotFile],
+    ) -> Result<Fixture, OpenError> {
+        let (shared, extent) = (Arc::new(disk.clone()), LogExtent { purged });
         let opened =
-            kvorum_machine::open(Arc::new(disk.clone()), &member_dir(), options.clone(), extent)?;
+            kvorum_machine::open_or_import(shared, &member_dir(), options.clone(), extent, files)?;
         let Opened { machine, maintainer, checkpoints, origin, refused } = opened;
         Ok(Fixture {
             disk,

@@ -242,10 +242,9 @@ fn files_that_do_not_belong_together_are_refused() {
     let member = announced(3, 1);
     let refused = crate::fixture::receive(&member.checkpoints, &second);
     assert!(matches!(refused, Err(CheckpointError::Increment { .. })), "{refused:?}");
-    member.disk.create_dir_all(&member_dir().join("checkpoint")).unwrap();
-    let path = member_dir().join("checkpoint/00000000000000009999.ckpt");
-    member.disk.set_contents(&path, &second).unwrap();
-    assert!(member.restart().is_err());
+    let file = crate::snapshot_files::add_file(&member.disk, 9999, &second);
+    let imported = crate::snapshot_files::import(&member.disk, None, &[file]).map(drop);
+    assert!(imported.is_err());
 
     let label = BackupLabel::read(&disk, &paths[0]).unwrap();
     assert_eq!(label.base.unwrap().digest, first[first.len() - 32..]);

@@ -9,14 +9,14 @@ use kvorum_disk::{Disk, FaultyDisk};
 use kvorum_machine::salvage::{
     Losses, REGRANTED_TTL, ReadableLog, SalvageError, Salvaged, salvage,
 };
-use kvorum_machine::{CheckpointInfo, Origin, Payload};
+use kvorum_machine::{CheckpointInfo, Origin, Payload, SnapshotFile};
 use kvorum_mvcc::Read;
 use kvorum_types::{ClusterId, LeaseId, Position};
 
 use crate::checkpoint::contents;
 use crate::fixture::{Fixture, member_dir, named_segments, position};
 use crate::increments::{read, restored, verify};
-use crate::old_layout::add_old_files;
+use crate::snapshot_files::add_file;
 
 /// A log of which only some entries are readable.
 struct PartialLog<'a> {
@@ -45,10 +45,18 @@ struct Saved {
 }
 
 fn save(fixture: &Fixture, readable: Range<u64>) -> Result<Saved, SalvageError> {
+    save_with(fixture, readable, &[])
+}
+
+fn save_with(
+    fixture: &Fixture,
+    readable: Range<u64>,
+    files: &[SnapshotFile],
+) -> Result<Saved, SalvageError> {
     let (disk, mut log) = (fixture.disk.fork(), PartialLog { entries: &fixture.log, readable });
     disk.list_ops();
     let dirs = (&*member_dir(), Path::new("/scratch"));
-    let salvaged = salvage(Arc::new(disk.clone()), dirs, ClusterId(7), &mut log);
+    let salvaged = salvage(Arc::new(disk.clone()), dirs, files, ClusterId(7), &mut log);
     let mut changes = disk.take_ops().into_iter().filter(|op| op.kind.changes());
     assert_eq!(changes.find(|op| !op.path.starts_with("/scratch")), None);
     let Salvaged { backup, origin, position, losses, rejected, .. } = salvaged?;
@@ -190,13 +198,13 @@ fn a_base_without_losses_is_preferred_if_it_gets_as_far() {
 }
 
 #[test]
-fn a_checkpoint_of_the_old_layout_is_a_base() {
+fn a_snapshot_file_is_a_base() {
     let (mut fixture, [_, newer]) = member();
     let (snapshot, expected) = (fixture.snapshot(), contents(&fixture.view()));
     fixture.disk = FaultyDisk::new();
-    add_old_files(&fixture.disk, newer.position.index, &snapshot);
-    let saved = save(&fixture, SHORT_LOG).unwrap();
-    assert_eq!(saved.origin, Origin::Converted(newer.position));
+    let file = add_file(&fixture.disk, newer.position.index, &snapshot);
+    let saved = save_with(&fixture, SHORT_LOG, &[file]).unwrap();
+    assert_eq!(saved.origin, Origin::Imported(newer.position));
     assert_eq!(contents(&saved.restored.view()), expected);
 }
 

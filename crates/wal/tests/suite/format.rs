@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use crate::harness::{CLUSTER, DIR, Harness, MEMBER, entries, entry};
 use kvorum_disk::{Disk, FaultyDisk};
 use kvorum_types::{MemberId, Position};
-use kvorum_wal::{IdentityFormat, OpenError, Options, Vote, inspect, set_identity_format};
+use kvorum_wal::{OpenError, Options, Vote, inspect, raise_identity_format};
 
 const FILES: [&str; 3] = ["identity", "0000000000000001.wal", "0000000000000002.wal"];
 const IDENTITY_V2: &str = "../identity_v2";
@@ -99,23 +99,18 @@ fn the_identity_changes_its_format_and_nothing_else_whenever_the_power_fails() {
     let [v1, v2] = ["identity", IDENTITY_V2]
         .map(|name| std::fs::read(example_path(name)).expect("it is there"));
     assert_eq!((&v1[8..12], &v2[8..12]), (&[1, 0, 0, 0][..], &[2, 0, 0, 0][..]));
-    for (from, to, format) in [(&v1, &v2, IdentityFormat::V2), (&v2, &v1, IdentityFormat::V1)] {
-        for changes in 0.. {
-            let disk = example_disk();
-            disk.set_contents(&Path::new(DIR).join("identity"), from).expect("the disk works");
-            disk.halt_after(changes);
-            let is_done = set_identity_format(&disk, Path::new(DIR), format).is_ok();
-            disk.power_loss(changes);
-            let found = identity_bytes(&disk);
-            assert!(
-                found == *to || (found == *from && !is_done),
-                "{format:?} after {changes} changes"
-            );
-            set_identity_format(&disk, Path::new(DIR), format).expect("the disk works");
-            assert_eq!(identity_bytes(&disk), *to);
-            if is_done {
-                break;
-            }
+    for changes in 0.. {
+        let disk = example_disk();
+        disk.set_contents(&Path::new(DIR).join("identity"), &v1).expect("the disk works");
+        disk.halt_after(changes);
+        let is_done = raise_identity_format(&disk, Path::new(DIR)).is_ok();
+        disk.power_loss(changes);
+        let found = identity_bytes(&disk);
+        assert!(found == v2 || (found == v1 && !is_done), "after {changes} changes");
+        raise_identity_format(&disk, Path::new(DIR)).expect("the disk works");
+        assert_eq!(identity_bytes(&disk), v2);
+        if is_done {
+            break;
         }
     }
 }
@@ -129,7 +124,7 @@ fn an_identity_of_a_later_format_is_refused_and_left_as_it_is() {
     bytes[40..].copy_from_slice(&crc.to_le_bytes());
     disk.set_contents(&Path::new(DIR).join("identity"), &bytes).expect("the disk works");
     let opened = crate::harness::open_on(&disk, options()).map(drop);
-    for refused in [opened, set_identity_format(&disk, Path::new(DIR), IdentityFormat::V1)] {
+    for refused in [opened, raise_identity_format(&disk, Path::new(DIR))] {
         assert!(matches!(refused, Err(OpenError::UnknownFormat { version: 3, .. })), "{refused:?}");
     }
     assert_eq!(identity_bytes(&disk), bytes);

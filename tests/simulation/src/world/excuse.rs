@@ -20,11 +20,8 @@ pub(super) fn explains_start(error: &StartError) -> bool {
         // A snapshot may have arrived that could not be written.
         StartError::NoSnapshot(_) => true,
         StartError::Log(_)
-        | StartError::Machine(
-            machine::OpenError::NeedsSnapshot { .. }
-            | machine::OpenError::NoSpaceToConvert { .. }
-            | machine::OpenError::NoSpaceForOldLayout { .. },
-        )
+        | StartError::Machine(machine::OpenError::NeedsSnapshot { .. })
+        | StartError::NoSpaceToConvert(_)
         | StartError::Settings(_)
         | StartError::Engine(_)
         | StartError::Removed => false,

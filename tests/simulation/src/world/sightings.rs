@@ -156,7 +156,8 @@ impl World {
             return;
         }
         // A halted disk returns errors, but its copy does not.
-        let read = |disk: &FaultyDisk| LogEvidence::read(&disk.fork(), Path::new(DATA_DIR)).ok();
+        let read =
+            |disk: &FaultyDisk| LogEvidence::read(&disk.fork(), Path::new(DATA_DIR), &[]).ok();
         let synced = self.on_disk(id, read).flatten().and_then(|evidence| evidence.synced_index());
         if synced > durable {
             self.record_error(format_args!(

@@ -98,8 +98,9 @@ impl World {
         peers.retain(|peer| peer.id != id.assigned_member());
         let was_given_one =
             self.node_is(id, |node| peers.iter().any(|peer| node.first_members.contains(&peer.id)));
-        let is_unreadable =
-            |disk: &FaultyDisk| checkpoints_of(disk).is_some_and(|it| it.memberships().is_empty());
+        let is_unreadable = |disk: &FaultyDisk| {
+            checkpoints_of(disk).is_some_and(|it| it.memberships(&[]).is_empty())
+        };
         !peers.is_empty() && !was_given_one && self.on_disk(id, is_unreadable) == Some(true)
     }
 

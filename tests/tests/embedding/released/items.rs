@@ -82,10 +82,6 @@ enums! {
     consensus::ReadBarrierError { TooManyRequests, Timeout, TimeoutApplying, Stopped }
     consensus::RepairError { Lost(mvcc::MissingRecord), Timeout { revision: Revision }, Stopped }
     consensus::Sender { Nobody, Member, User { name: Arc<str>, auth_revision: u64 } }
-    consensus::StartError {
-        Log(wal::OpenError), Machine(machine::OpenError), Fatal(consensus::FatalError), NoSnapshot(String),
-        Settings(&'static str), Engine(String), Removed,
-    }
     consensus::TransferError { NotLeader, BadTransferee, Timeout, Stopped }
     disk::LockError { Held { path: PathBuf }, Io { path: PathBuf, source: io::Error } }
     disk::OpKind { Open, Create, Read, Write, Allocate, Truncate, Sync, SyncDir, CreateDir, Rename, Remove, Look, Lock }
@@ -138,8 +134,6 @@ enums! {
     }
     machine::OpenError {
         NeedsSnapshot { purged: u64, refused: Vec<machine::RejectedState> },
-        NoSpaceToConvert { dir: PathBuf, needed_bytes: u64, available_bytes: u64 },
-        NoSpaceForOldLayout { dir: PathBuf, needed_bytes: u64, available_bytes: u64 },
         Checkpoint(machine::CheckpointError),
     }
     machine::RangeError { Compacted, FutureRevision, Invalid(machine::RequestError), Store(mvcc::ReadError) }

@@ -225,7 +225,7 @@ async fn assert_converts(release: Release, prepare: impl Fn(&Path)) -> String {
     prepare(cluster.data_dir(0));
     cluster.restart(0).await;
     let log = cluster.process(0).log();
-    for line in [CONVERTING, "origin=the checkpoint of the old layout", CONVERTED] {
+    for line in [CONVERTING, "origin=the snapshot file", CONVERTED] {
         assert!(log.contains(line), "the log lacks `{line}`:\n{log}");
     }
     assert_eq!(layout(cluster.data_dir(0)), ["state"]);

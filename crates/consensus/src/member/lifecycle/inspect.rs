@@ -90,7 +90,8 @@ impl Directory {
         let mut memberships = BTreeMap::new();
         if ids.is_some() && !matches!(state, State::SettingAside | State::Restoring { .. }) {
             // A start finds corruption in the middle of the log when it opens the log.
-            let synced_index = LogEvidence::read(&*self.disk, &self.member_dir)?.synced_index();
+            let synced_index =
+                kvorum_upgrade::log_evidence(&*self.disk, &self.member_dir)?.synced_index();
             let mut visit =
                 |inspected: Shown<'_>| follow_memberships(&mut memberships, inspected.record);
             match inspect::dump_synced(&*self.disk, &self.wal_dir, synced_index, &mut visit) {

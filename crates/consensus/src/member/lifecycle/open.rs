@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use kvorum_disk::remove_if_empty;
-use kvorum_machine::{Layout, LogEvidence, Machine};
+use kvorum_machine::{Layout, Machine};
 use kvorum_policy::lifecycle::State;
 use kvorum_types::MemberId;
 use kvorum_wal::Wal;
@@ -69,7 +69,7 @@ pub(crate) fn open_log<E: Environment>(
     save_peer_list(directory, &setup.settings);
 
     // Open or create the log. It must reach the newest entry that the state knows to be synced.
-    let synced_index = LogEvidence::read(&**disk, member_dir)?.synced_index();
+    let synced_index = kvorum_upgrade::log_evidence(&**disk, member_dir)?.synced_index();
     let options = setup.wal.clone();
     let wal = kvorum_wal::open_synced(disk.clone(), wal_dir, cluster, id, options, synced_index)?;
     if needs_new_id && state.is_without_data() {

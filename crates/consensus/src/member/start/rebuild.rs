@@ -112,7 +112,9 @@ impl Remains {
         };
         peers.extend(open::last_members(directory).map_err(disk_error)?);
         let mut remains = Remains { peers, voters: Vec::new(), history: History::default() };
-        for stored in checkpoints.memberships().into_iter().flat_map(membership::decode) {
+        let memberships =
+            kvorum_upgrade::memberships(&*directory.disk, &directory.member_dir, checkpoints);
+        for stored in memberships.into_iter().flat_map(membership::decode) {
             remains.take_configuration(settings.id, &stored);
         }
 

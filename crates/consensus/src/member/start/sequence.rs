@@ -184,7 +184,12 @@ async fn open_machine<E: Environment>(
 ) -> Result<machine::Opened, StartError> {
     let open = || {
         let purged = log.purged().map(|position| position.index);
-        machine::open(setup.disk.clone(), &setup.data_dir, setup.mvcc.clone(), LogExtent { purged })
+        kvorum_upgrade::open(
+            setup.disk.clone(),
+            &setup.data_dir,
+            setup.mvcc.clone(),
+            LogExtent { purged },
+        )
     };
     let opened = match open() {
         Err(OpenError::NeedsSnapshot { purged, refused }) => {

@@ -9,8 +9,8 @@
 //! | `set_aside` | moves old data out of the directory |
 //! | `owned` | lists the files that belong to a member, so that no other file is moved or deleted |
 //!
-//! Version 0.4.0 must be able to start on these files, because operators roll back. So each fact of that version keeps its own
-//! file, and newer facts go into the one checksummed file `lifecycle`. All functions here block.
+//! Version 0.5.0 must be able to start on these files, because operators roll back. So the files keep their formats,
+//! and new facts go into the one checksummed file `lifecycle`. All functions here block.
 
 mod directory;
 pub(crate) mod formats;

@@ -7,7 +7,8 @@ use std::io;
 use std::path::Path;
 
 use kvorum_disk::{BallastDisk, Disk, KnownFiles, remove_if_empty};
-use kvorum_machine::{Layout, old_layout};
+use kvorum_machine::Layout;
+use kvorum_upgrade::old_layout;
 
 use super::formats;
 

@@ -25,8 +25,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use kvorum_disk::{BallastDisk, KnownFiles, OpenMode};
-use kvorum_machine::old_layout;
 use kvorum_types::MemberId;
+use kvorum_upgrade::old_layout;
 
 use super::Directory;
 use super::formats::{ID, LIFECYCLE, RESTORING, Record, STARTS, WAL_LOCATION};
@@ -197,7 +197,7 @@ impl Directory {
             }
         }
         // Empty directories of the old layout would look like data to convert.
-        old_layout::remove(&*self.disk, &self.member_dir).map_err(io::Error::other)?;
+        old_layout::remove(&*self.disk, &self.member_dir)?;
         self.disk.remove(&self.member_dir.join(disposal.marker()))?;
         Ok(retained)
     }

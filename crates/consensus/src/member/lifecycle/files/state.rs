@@ -2,7 +2,7 @@
 
 use std::io;
 
-use kvorum_machine::{self as machine, LogEvidence};
+use kvorum_machine::{self as machine};
 use kvorum_policy::lifecycle::{DiskEnd, Exit, State};
 use kvorum_types::{ClusterId, MemberId};
 use kvorum_wal::{Identity, OpenError, inspect};
@@ -31,7 +31,7 @@ impl Directory {
         if self.is_setting_aside().map_err(disk_error)? {
             return found(State::SettingAside);
         }
-        let has_state = LogEvidence::read(&*self.disk, &self.member_dir)?.has_state();
+        let has_state = kvorum_upgrade::log_evidence(&*self.disk, &self.member_dir)?.has_state();
         if self.has(&RESTORING).map_err(disk_error)? {
             // A restore writes the state last.
             return found(State::Restoring { is_complete: has_state });

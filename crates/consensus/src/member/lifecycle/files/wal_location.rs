@@ -8,8 +8,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use kvorum_disk::{Disk, KnownFiles, is_out_of_space};
-use kvorum_machine::{Layout, LogEvidence, old_layout};
+use kvorum_machine::Layout;
 use kvorum_types::{ClusterId, MemberId};
+use kvorum_upgrade::old_layout;
 use kvorum_wal::{Identity, OpenError};
 
 use super::directory::{self, Directory};
@@ -84,7 +85,8 @@ pub fn has_member_data(disk: &dyn Disk, member_dir: &Path) -> bool {
     let is_blank = |dir: &Path| matches!(content(disk, dir), Ok(Content::Blank));
     let is_unused = last_wal_dir(disk, member_dir).is_ok_and(|dir| is_blank(&dir))
         && is_blank(&member_dir.join(DEFAULT_WAL_DIR))
-        && LogEvidence::read(disk, member_dir).is_ok_and(|evidence| !evidence.has_state())
+        && kvorum_upgrade::log_evidence(disk, member_dir)
+            .is_ok_and(|evidence| !evidence.has_state())
         && matches!(has_opened_state(disk, member_dir), Ok(false));
     !is_unused
 }
