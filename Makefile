@@ -19,7 +19,7 @@ help:
 
 ##@ Before a commit
 
-.PHONY: quick check fmt-check clippy test test-portable check-macos doc book reference fmt lint deny semver
+.PHONY: quick check fmt-check clippy test test-portable check-macos doc book reference fmt lint deny
 
 quick: PACKAGE = $(if $(filter kvorum-% base2histogram,$(C)),$(C),kvorum-$(C))
 quick: ## Formats one crate, and runs clippy and its tests (C=mvcc).
@@ -68,9 +68,6 @@ lint: ## Runs the linters and type checkers for shell, Python, JavaScript, Go an
 
 deny: ## Advisories, licences and sources of all dependencies (needs cargo-deny).
 	$(CARGO) deny check
-
-semver: ## Checks that programs written for the last release still compile (needs cargo-semver-checks).
-	tests/semver
 
 ##@ Comparisons with etcd
 

@@ -228,8 +228,6 @@ pub use pages::Pages;
 pub use privileges::Privilege;
 pub use range::{EVERY_KEY_AFTER, prefix_end};
 pub use roles::{Access, Permission};
-#[allow(deprecated, reason = "programs written for earlier versions use it")]
-pub use snapshot::SnapshotPiece;
 pub use snapshot::{Snapshot, SnapshotChunk};
 pub use snapshot_base::{SnapshotBase, SnapshotBaseError, SnapshotFormat};
 pub use tls::TlsConfig;

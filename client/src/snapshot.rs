@@ -189,10 +189,6 @@ pub struct SnapshotChunk {
     pub version: String,
 }
 
-/// The former name of [`SnapshotChunk`].
-#[deprecated(since = "0.5.0", note = "use `SnapshotChunk`")]
-pub type SnapshotPiece = SnapshotChunk;
-
 impl Snapshot {
     /// The endpoint that sends the backup, as it is in the configuration.
     pub fn endpoint(&self) -> &str {

@@ -175,16 +175,14 @@ mod telemetry;
 
 #[cfg(feature = "cli")]
 pub use cli::{command, etcdutl};
-pub use config::{BackendKind, version};
+pub use config::version;
 pub use embed::builder::Builder;
 pub use embed::cluster::{Cluster, ClusterBuilder, ClusterError};
-pub use embed::compat::*;
 #[doc(hidden)]
 pub use embed::fuzz;
 pub use embed::server::{Server, WitnessStatus};
 pub use kvorum_disk::Disk;
 pub use kvorum_heap::{Heap, Policy as MemoryPolicy, Settings as MemorySettings};
-pub use kvorum_mvcc::Options as StoreOptions;
 #[doc(hidden)]
 pub use kvorum_peer::{CoreMember, PeerCuts, PeerRx, PeerTransport, PeerTx};
 pub use kvorum_wal::Options as WalOptions;

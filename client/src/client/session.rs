@@ -261,12 +261,6 @@ impl Client {
         let logged_in = tokio::time::timeout(limit, self.session.start(self)).await;
         logged_in.unwrap_or(Err(Error::DeadlineExceeded))
     }
-
-    /// The former name of [`Client::log_in`].
-    #[deprecated(since = "0.5.0", note = "use `log_in`")]
-    pub async fn sign_in(&self) -> Result<(), Error> {
-        self.log_in().await
-    }
 }
 
 /// Checks that a token can be sent as metadata.

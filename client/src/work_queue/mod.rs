@@ -40,7 +40,3 @@ mod schedule;
 
 pub use queue::{NotAdded, WorkItem, WorkQueue};
 pub use schedule::WorkQueueOptions;
-
-/// The earlier name of [`WorkItem`].
-#[deprecated(note = "use `WorkItem`")]
-pub type Work<K> = WorkItem<K>;

@@ -291,10 +291,6 @@ pub enum AuthError {
     TooLarge,
 }
 
-/// The former name of [`AuthState`].
-#[deprecated(note = "use `AuthState`")]
-pub type Rules = AuthState;
-
 fn check(is_allowed: bool) -> Result<(), AuthError> {
     if is_allowed { Ok(()) } else { Err(AuthError::PermissionDenied) }
 }

@@ -54,8 +54,6 @@ mod parts;
 
 mod encoded;
 
-#[allow(deprecated, reason = "released programs use these names")]
-pub use auth_state::Rules;
 pub use auth_state::{AUTH_STATE_BYTES_MAX, AuthError, AuthState, AuthVersion, Claim, KeyAccess};
 pub use change::Change;
 pub use encoded::DecodeError;

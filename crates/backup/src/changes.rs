@@ -76,7 +76,7 @@ impl Changes {
         let no_leases = LeaseView::default();
         let (granted, revoked) =
             lease_changes(baseline.map_or(&no_leases, |it| &it.leases), pin.leases());
-        let export = view.export_after(revision).without_index();
+        let export = view.export_after(revision);
         let mut marks = export.time_marks();
         if view.revision() > revision
             && marks.first().is_none_or(|first| first.revision > revision + 1)

@@ -153,7 +153,6 @@
 //! them. The decisions of [`kvorum_policy::leadership`] and [`kvorum_policy::membership`] are functions in another crate:
 //! the tasks here gather their facts, and carry their actions out.
 
-mod compat;
 mod member;
 
 mod elections;
@@ -174,10 +173,6 @@ pub use self::member::fuzz;
 
 pub use kvorum_policy::membership::tls_switch::TlsMode;
 
-#[allow(deprecated, reason = "programs written for earlier versions use them")]
-pub use self::compat::{
-    Admission, ApplyFigures, BackupRules, Bell, Judging, Lane, LeastRate, Start,
-};
 pub use self::environment::{
     Autopilot, Channel, Clock, DEFAULT_LEADER_PRIORITY, Decision, Direction, Environment,
     EraseError, FatalError, InitialMember, LeaseError, Limits, MESSAGE_BYTES_MAX, MemberSetup,

@@ -48,12 +48,6 @@ pub trait Disk: Send + Sync + 'static {
     /// Takes an exclusive lock on `path`, creating the file if necessary. The lock excludes other processes and other
     /// callers in this one, until it is dropped or the process ends.
     fn lock(&self, path: &Path) -> Result<Box<dyn DiskLock>, LockError>;
-
-    /// Fails with [`io::ErrorKind::Unsupported`]. It exists so that older implementations compile.
-    #[deprecated(note = "a member needs no boot id; remove the implementation")]
-    fn boot_id(&self) -> io::Result<String> {
-        Err(io::ErrorKind::Unsupported.into())
-    }
 }
 
 /// An open file.

@@ -70,10 +70,4 @@ impl RemovedFiles {
         }
         !files.is_empty()
     }
-
-    /// The former name of [`RemovedFiles::free_chunk`].
-    #[deprecated(since = "0.5.0", note = "use `free_chunk`")]
-    pub fn free_piece(&self) -> bool {
-        self.free_chunk()
-    }
 }

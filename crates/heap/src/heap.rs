@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::change::{Change, ChangeError, Facts};
 use crate::mallctl::{self, ALL_ARENAS, Jemalloc, MallctlError};
-use crate::stats::{ArenaStats, HeapStats, Profiling};
+use crate::stats::{HeapStats, Profiling};
 
 /// The size of the allocation that reveals whether the process uses jemalloc.
 const PROBE_BYTES: usize = 64 * 1024;
@@ -110,21 +110,5 @@ impl Heap {
 
     fn alone(&self) -> std::sync::MutexGuard<'_, ()> {
         self.changes.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-/// The former name of [`HeapStats`].
-#[deprecated(note = "use `HeapStats`")]
-pub type Readings = HeapStats;
-
-/// The former name of [`ArenaStats`].
-#[deprecated(note = "use `ArenaStats`")]
-pub type ArenaReading = ArenaStats;
-
-impl Heap {
-    /// The former name of [`Heap::stats`].
-    #[deprecated(note = "use `stats`")]
-    pub fn readings(&self) -> Result<HeapStats, HeapError> {
-        self.stats()
     }
 }

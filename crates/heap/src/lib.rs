@@ -38,8 +38,6 @@ mod startup;
 mod stats;
 
 pub use change::{Change, ChangeError, DECAY_MS_MAX};
-#[allow(deprecated, reason = "released programs use these names")]
-pub use heap::{ArenaReading, Readings};
 pub use heap::{Heap, HeapError, Target};
 pub use policy::{Policy, UnknownPolicy};
 pub use profile::{ProfileError, named_pprof, pprof};

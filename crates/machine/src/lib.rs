@@ -9,7 +9,6 @@
 //! Each line uses only those below it.
 //!
 //! ```text
-//! compat          deprecated items of versions 0.1.0 and 0.2.0
 //! open, install   load the state from a checkpoint, at a start or after a transfer
 //! machine         applies entries in order, returns outcomes, publishes and pins the state
 //! command         executes the commands of an entry: entry -> command -> mvcc write transaction -> outcome
@@ -34,7 +33,6 @@ mod cluster;
 pub mod cluster_version;
 mod command;
 mod command_error;
-mod compat;
 mod deferred;
 mod fatal;
 mod install;
@@ -70,10 +68,6 @@ pub use checkpoint::{
 };
 pub use command::{BATCH_FORMAT_VERSION, COMMAND_FORMAT_VERSION, CommandObserver};
 pub use command_error::CommandError;
-#[allow(deprecated, reason = "programs written for 0.1.0 and 0.2.0 use them")]
-pub use compat::{
-    BackendKind, DefragmentError, Defragmenter, KeptStores, Refusal, StoreSetupError,
-};
 pub use deferred::{DeferredRead, DeferredReads, PartialReply};
 pub use fatal::FatalError;
 pub use kvorum_auth::AuthError;

@@ -6,8 +6,6 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 /// The limits and intervals of a store. The defaults are meant for production; tests use smaller values.
-///
-/// It can gain fields, because programs that embed a member never see it: they pass [`Options`](crate::Options).
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Config {
     /// The size in bytes at which a block of an export is full. Fewer bytes of changes wait in memory for more.

@@ -8,10 +8,6 @@ use arc_swap::{ArcSwap, ArcSwapOption};
 use crate::engine::Engine;
 use crate::followers::{Followers, Wake};
 use crate::maintainer::Requests;
-use crate::view::View;
-
-/// Is called with the revision of a compaction, and with a view in which the history up to there is still whole.
-pub type CompactionObserver = Box<dyn Fn(i64, View) + Send + Sync>;
 
 /// Points to the current engine, so that readers and the maintainer switch over when the content of another store is
 /// adopted.
@@ -21,7 +17,6 @@ pub(crate) struct Hub {
     pub followers: Followers,
     /// Wakes the maintainer.
     pub wake: ArcSwapOption<Wake>,
-    pub compaction_observer: ArcSwapOption<CompactionObserver>,
     /// True once compactions are hashed.
     pub hashes_compactions: AtomicBool,
     /// The logical size of all changes that were published since the start.
@@ -35,7 +30,6 @@ impl Hub {
             requests: Arc::default(),
             followers: Followers::new(),
             wake: ArcSwapOption::empty(),
-            compaction_observer: ArcSwapOption::empty(),
             hashes_compactions: AtomicBool::new(false),
             published_bytes: AtomicU64::new(0),
         }

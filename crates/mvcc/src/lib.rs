@@ -81,16 +81,9 @@ mod salvage;
 mod scrub;
 mod stream;
 
-mod compat;
-
 pub use change::{Change, REVISION_MAX, disk_bytes_max};
 pub use changes::Changes;
 pub use compaction::{CompactionGain, CompactionHash};
-#[allow(deprecated, reason = "programs written for earlier versions use them")]
-pub use compat::{
-    Backend, BackendError, BlockKey, DamageCounts, DamageStatus, Hurry, KeptFiles, Options,
-    RelocateError, Relocated, Relocation, StoreSpace,
-};
 pub use config::{Config, RunOnThreads, Threads};
 pub use corruption::{CorruptionCounts, MissingRecord, RepairStatus};
 pub use error::{FileError, ReadError, RestoreError, StoreError};
@@ -98,7 +91,6 @@ pub use follow::Follower;
 pub use followers::Wake;
 pub use fork::{Fork, Forker};
 pub use hash::HashResult;
-pub use hub::CompactionObserver;
 pub use maintainer::{
     Defragmentation, DefragmentationStatus, Maintained, Maintainer, UnpausedMaintenance,
 };

@@ -137,15 +137,12 @@ impl Store {
         if let Some(NextView(view)) = next_view {
             view.get_or_init(|| View::new(state.clone()));
         }
-        let uncut = guard.is_some().then(|| {
+        if was_compacted {
             let compact_revision = self.compact_revision;
-            View::new(Arc::new(State { compact_revision, ..State::clone(&state) }))
-        });
-        uncut.iter().for_each(|uncut| self.hub.followers.keep(uncut));
-        drop(guard);
-        if let (Some(uncut), Some(observer)) = (uncut, &*self.hub.compaction_observer.load()) {
-            observer(state.compact_revision, uncut);
+            let uncut = View::new(Arc::new(State { compact_revision, ..State::clone(&state) }));
+            self.hub.followers.keep(&uncut);
         }
+        drop(guard);
         self.revision = writer.revision;
         self.compact_revision = writer.compact_revision;
         writer.reuse_pending(pending);

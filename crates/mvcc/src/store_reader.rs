@@ -39,9 +39,6 @@ pub struct Sizes {
     pub tail_is_full: bool,
     /// The number of segments.
     pub segment_count: u64,
-    /// The former name of `segment_count`.
-    #[deprecated(note = "use `segment_count`")]
-    pub block_count: u64,
 }
 
 impl fmt::Debug for StoreReader {
@@ -239,7 +236,6 @@ impl StoreReader {
         let segments = &state.content.segments;
         let tail_bytes = state.content.tail.bytes();
         let segment_count = segments.sealed().len() as u64 + u64::from(segments.open().is_some());
-        #[allow(deprecated, reason = "programs written for 0.2.0 read `block_count`")]
         Sizes {
             in_use_bytes: state.in_use_bytes(),
             stored_bytes: state.stored_bytes(),
@@ -248,7 +244,6 @@ impl StoreReader {
             tail_bytes,
             tail_is_full: tail_bytes >= engine.config.tail_bytes_max as u64,
             segment_count,
-            block_count: segment_count,
         }
     }
 

@@ -28,7 +28,6 @@ mod member;
 mod accept;
 mod address;
 mod attempts;
-mod compat;
 mod dial;
 mod discovery;
 mod frame;
@@ -52,9 +51,6 @@ pub mod url;
 pub mod fuzz;
 
 pub use accept::Acceptor;
-#[doc(hidden)]
-#[allow(deprecated, reason = "programs written for earlier versions use it")]
-pub use compat::hostile;
 pub use discovery::DiscoveryClient;
 pub use hash::{answer_hash, ask_hash, ask_report};
 pub use host::Host;

@@ -52,12 +52,6 @@ impl Cluster {
         self.set_cut(member, false);
     }
 
-    /// The former name of [`Cluster::reconnect`].
-    #[deprecated(since = "0.5.0", note = "use `reconnect`")]
-    pub fn mend(&self, member: usize) {
-        self.reconnect(member);
-    }
-
     /// Closes a member's peer port, or opens it again. The connections that the member opens work in both directions. The
     /// cluster must have been built [`with_links`](crate::ClusterBuilder::with_links).
     pub fn set_peer_port_closed(&self, member: usize, is_closed: bool) {

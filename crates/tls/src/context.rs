@@ -30,7 +30,7 @@ const READS_MAX: usize = 3;
 /// Accepts and opens TLS connections, with the certificates that were read last.
 pub struct Tls {
     settings: Settings,
-    /// No field of `settings`, because released programs can name all of those.
+    /// The URIs of which clients and servers must have one. `None`: they need none.
     uris: Option<AllowedUris>,
     loaded: ArcSwap<Loaded>,
     last_read: Mutex<LastRead>,

@@ -63,11 +63,6 @@ pub use refusal::{Refusal, is_tls};
 pub use settings::{Allowed, KeyPair, Settings};
 pub use uri::{AllowedUris, SubjectNames, UriError};
 
-/// The former name of [`Ca`].
-#[cfg(feature = "server")]
-#[deprecated(since = "0.4.0", note = "use `Ca`")]
-pub type Authority = Ca;
-
 /// A certificate in DER.
 pub use rustls::pki_types::CertificateDer;
 /// An accepted or opened TLS connection.

@@ -82,10 +82,6 @@ pub use state::{Reply, Wake, WalStats};
 pub use unused::{discard_unused, has_records, is_unused};
 pub use writer::{Writer, Written};
 
-/// The former name of [`ReserveOutcome`].
-#[deprecated(since = "0.4.0", note = "use `ReserveOutcome`")]
-pub use reservation::ReserveOutcome as Room;
-
 /// The patterns of a log's files, for [`kvorum_disk::KnownFiles`]. Other files in its directory are never touched.
 ///
 /// The identity comes first: a log that has lost it never opens, so an interrupted move or deletion leaves no

@@ -156,11 +156,3 @@ impl Shared {
         self.wake_hub();
     }
 }
-
-/// The former name of [`HubStats`].
-#[deprecated(note = "use `HubStats`")]
-pub type Figures = HubStats;
-
-/// The former name of [`HubStats`].
-#[deprecated(note = "use `HubStats`")]
-pub type HubFigures = HubStats;

@@ -79,8 +79,6 @@ mod watcher;
 pub use channel::{Ended, Held, Meter, Wake};
 pub use hub::Hub;
 pub use hub_shared::HubStats;
-#[allow(deprecated, reason = "released programs use these names")]
-pub use hub_shared::{Figures, HubFigures};
 pub use hub_state::{RepairCheck, Step};
 pub use inbox::{Create, Filters};
 pub use options::Options;

@@ -17,8 +17,8 @@
 //! | an environment variable that sets no flag of kvorum | a warning, as in etcd |
 //! | a setting that asks for protection, and is ignored or cannot take effect | refused, with the way to write it |
 //!
-//! [`read`] checks everything that does not depend on the machine. [`Config::check_bootstrap`] checks settings that
-//! matter only to a member without a log: a restarted member follows its log.
+//! [`read`] checks everything that does not depend on the machine. The start checks settings that matter only to a member
+//! without a log: a restarted member follows its log.
 
 // This is the lowest layer of the crate: it uses no other folder but `platform`.
 //
@@ -27,9 +27,8 @@
 //   model/      `MemberConfig`, with a file for each topic that reads those values
 //   packaging/  the defaults and checks of the image and the Debian unit
 //   commands/   the subcommands, as an `Action`
-//   compat/     public views of `model` and `commands`
+//   request.rs  `read`, for programs that embed a member
 mod commands;
-mod compat;
 mod error;
 mod etcd_only;
 mod fail_closed;
@@ -39,6 +38,7 @@ mod model;
 mod no_effect;
 mod packaging;
 mod program;
+mod request;
 mod request_error;
 #[cfg(test)]
 mod tests;
@@ -61,15 +61,6 @@ pub use commands::wal::{WalAction, WalCommand};
 #[cfg(feature = "backup")]
 pub(crate) use commands::witness::WitnessAction;
 pub use commands::witness::WitnessCommand;
-pub use compat::backend::{BackendKind, KeptStores};
-#[allow(deprecated, reason = "programs written for earlier versions use it")]
-pub use compat::config::MembershipRules;
-pub use compat::config::{Config, MemberOptions, Operations, ProcessOptions};
-#[allow(deprecated, reason = "programs written for 0.1.0 call it")]
-pub use compat::request::{
-    Command, DevCommand, DevOptions, FollowSettings, Invocation, MigrateSettings, Parsed, Request,
-    RestoreSettings, SnapshotChain, SnapshotCommand, parse, read,
-};
 pub(crate) use error::no_members;
 pub use error::{ConfigError, IgnoredProtection, ProtectionError, SecurityError};
 pub use file::keys::FileError;
@@ -106,4 +97,8 @@ pub use model::telemetry::SlowRequests;
 pub use model::traces::TraceOptions;
 pub use packaging::PackagingError;
 pub use program::Program;
+pub use request::{
+    Command, DevCommand, DevOptions, FollowSettings, MemberOptions, MigrateSettings, Request,
+    RestoreSettings, SnapshotChain, SnapshotCommand, read,
+};
 pub use request_error::RequestError;

@@ -19,7 +19,7 @@ use tower::Service;
 use tracing::Dispatch;
 
 use crate::config::{
-    AuditOptions, AuthOptions, AutoCompaction, Autopilot, BackupOptions, ClusterState, Config,
+    AuditOptions, AuthOptions, AutoCompaction, Autopilot, BackupOptions, ClusterState,
     CorruptionChecks, ExternalIdentities, GatewayOptions, InitialCluster, KeepAlive,
     LEASE_CHECKPOINT_INTERVAL_MIN, Limits, MemberConfig, MemberOptions, MembershipPolicy, Profile,
     Security, ServerUrl, SlowRequests, SrvDiscovery, TlsSettings, TraceOptions,
@@ -45,12 +45,7 @@ impl Builder {
 
     /// A builder for a member configured on the command line.
     pub fn from_options(options: MemberOptions) -> Builder {
-        Builder::of(options.into_model())
-    }
-
-    /// A builder for a member with these settings.
-    pub fn from_config(config: Config) -> Builder {
-        Builder::from_options(config.into())
+        Builder::of(options.0)
     }
 
     pub(crate) fn of(config: MemberConfig) -> Builder {
@@ -107,13 +102,6 @@ impl Builder {
         self
     }
 
-    /// Has no effect: there is one store. [`Builder::in_memory`] keeps it in memory.
-    #[deprecated(note = "there is one store; `in_memory` keeps it in memory")]
-    pub fn backend(self, backend: impl Into<crate::BackendKind>) -> Builder {
-        let _ = backend;
-        self
-    }
-
     /// Sizes for a kind of machine: caches, threads, log segments and the allocator. Replaces those that were set
     /// before; later calls for single sizes win.
     pub fn profile(mut self, profile: Profile) -> Builder {
@@ -132,12 +120,6 @@ impl Builder {
     /// Segment and cache sizes of the write-ahead log.
     pub fn wal_options(mut self, options: kvorum_wal::Options) -> Builder {
         self.spec.wal = options;
-        self
-    }
-
-    /// Batch and cache sizes of the store.
-    pub fn store_options(mut self, options: kvorum_mvcc::Options) -> Builder {
-        self.spec.mvcc = options.into();
         self
     }
 
@@ -510,6 +492,13 @@ impl Builder {
     /// Prefix of the member's thread names. The system shows the first fifteen bytes of a name.
     pub fn thread_name_prefix(mut self, prefix: impl Into<String>) -> Builder {
         self.spec.thread_name_prefix = prefix.into();
+        self
+    }
+
+    /// Lets a test set the sizes of the store's batches, segments and caches.
+    #[doc(hidden)]
+    pub fn store_options(mut self, options: kvorum_mvcc::Config) -> Builder {
+        self.spec.mvcc = options;
         self
     }
 

@@ -1,5 +1,5 @@
-//! Access for tests to the parsers of untrusted input on a member's ports. Input is read exactly as a member reads it;
-//! there is no logic of its own here.
+//! Access for tests to the parsers of untrusted input on a member's ports and command line. Input is read exactly as a
+//! member reads it.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -18,7 +18,9 @@ use kvorum_types::{ClusterId, MemberId};
 
 use super::server::Server;
 use crate::api::grpc::{deadline, receive};
-use crate::config::{ExternalJwt, InitialCluster, ServerUrl};
+use crate::config::{
+    ConfigError, ExternalJwt, InitialCluster, MemberConfig, MemberOptions, ServerUrl,
+};
 use crate::limits::memory::Account;
 use crate::member::join;
 
@@ -91,6 +93,39 @@ pub fn timeout(grpc_timeout: &[u8]) -> Option<Duration> {
     let mut headers = HeaderMap::new();
     headers.insert("grpc-timeout", HeaderValue::from_bytes(grpc_timeout).ok()?);
     deadline::timeout(&headers).ok().flatten()
+}
+
+/// Checks the settings that matter only to a member without a log.
+pub fn check_bootstrap(options: &MemberOptions) -> Result<(), ConfigError> {
+    options.0.check_bootstrap()
+}
+
+/// The settings that have a text form, as the names and values of flags.
+pub fn flags(options: &MemberOptions) -> Vec<(&'static str, String)> {
+    let MemberConfig { name, network, bootstrap, raft, .. } = &options.0;
+    let urls =
+        |urls: &[ServerUrl]| urls.iter().map(ServerUrl::as_str).collect::<Vec<_>>().join(",");
+    let mut flags = vec![
+        ("name", name.clone()),
+        ("listen-client-urls", urls(&network.listen_client_urls)),
+        ("listen-metrics-urls", urls(&network.listen_metrics_urls)),
+        ("advertise-client-urls", urls(&network.advertise_client_urls)),
+        ("listen-peer-urls", urls(&network.listen_peer_urls)),
+        ("initial-advertise-peer-urls", urls(&network.initial_advertise_peer_urls)),
+        ("heartbeat-interval", raft.heartbeat_interval.as_millis().to_string()),
+        ("election-timeout", raft.election_timeout.as_millis().to_string()),
+        ("snapshot-catchup-entries", raft.snapshot_catchup_entries.to_string()),
+    ];
+    if !bootstrap.initial_cluster_token.is_empty() {
+        flags.push(("initial-cluster-token", bootstrap.initial_cluster_token.clone()));
+    }
+    // A default name may hold such letters, but a list of members cannot.
+    let is_plain = |name: &str| !name.is_empty() && !name.contains(['=', ',']);
+    let cluster = bootstrap.initial_cluster.to_string();
+    if !cluster.is_empty() && bootstrap.initial_cluster.members().all(|(name, _)| is_plain(name)) {
+        flags.push(("initial-cluster", cluster));
+    }
+    flags
 }
 
 /// A request body that arrives in these chunks.

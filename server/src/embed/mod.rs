@@ -4,6 +4,5 @@
 
 pub(crate) mod builder;
 pub(crate) mod cluster;
-pub(crate) mod compat;
 pub mod fuzz;
 pub(crate) mod server;

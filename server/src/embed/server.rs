@@ -5,11 +5,13 @@ use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::thread::{self, JoinHandle};
 
-use kvorum_consensus::{SnapshotTraffic, Status};
+use kvorum_consensus::{ProposeError, SnapshotTraffic, Status};
 use kvorum_mvcc::StoreReader;
 use kvorum_peer::CoreMember;
+use kvorum_proto::entry::{CommandKind, RaiseLevel};
 use kvorum_proto::peer::WitnessState;
 use kvorum_types::MemberId;
+use prost::Message;
 use tokio::sync::{oneshot, watch};
 
 use super::builder::Builder;
@@ -260,6 +262,13 @@ impl Server {
     #[doc(hidden)]
     pub fn store(&self) -> &StoreReader {
         self.consensus().reader().store()
+    }
+
+    /// Raises the cluster version. No request of a client does that and nothing else.
+    #[doc(hidden)]
+    pub async fn raise_cluster_version(&self, version: u32) -> Result<(), ProposeError> {
+        let request = RaiseLevel { level: version, ..RaiseLevel::default() }.encode_to_vec();
+        self.consensus().propose(CommandKind::RaiseLevel, request.into()).await.map(drop)
     }
 
     /// Holds the member's threads still until [`Server::resume`], as SIGSTOP does with a process: its sockets stay open,

@@ -4,6 +4,5 @@ mod cluster;
 mod leftovers;
 mod many;
 mod observed;
-mod released;
 mod services;
 mod state;

@@ -32,13 +32,3 @@ async fn a_new_cluster_shows_its_voters_and_no_faults() {
         assert!(!server.is_clock_skewed());
     }
 }
-
-#[tokio::test]
-#[expect(deprecated, reason = "the former names are the subject")]
-async fn the_former_names_still_work() {
-    let server = Server::builder().in_memory().start().await.unwrap();
-    assert_eq!(server.member().status().id, server.status().id);
-    assert_eq!(server.corruption_figures(), server.corruption_stats());
-    assert!(kvorum_server::hostile::timeout(b"1S").is_some());
-    let _: kvorum_server::MemorySettingsError = kvorum_server::RulesError::QuietPurge(1);
-}

@@ -1,7 +1,7 @@
 //! The public handle of a member, which the server uses.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -35,13 +35,11 @@ use crate::writes::{ForwardCheck, MilestoneRecorder, Sender, complete};
 /// A member of the Raft group. Clones are handles to the same member.
 pub struct Member<E: Environment> {
     pub(crate) inner: Arc<Components<E>>,
-    #[allow(deprecated, reason = "programs written for 0.2.0 borrow it")]
-    pub(crate) defragmenter: OnceLock<machine::Defragmenter>,
 }
 
 impl<E: Environment> Clone for Member<E> {
     fn clone(&self) -> Member<E> {
-        Member { inner: self.inner.clone(), defragmenter: OnceLock::new() }
+        Member { inner: self.inner.clone() }
     }
 }
 
@@ -52,7 +50,7 @@ impl<E: Environment> Member<E> {
         setup: MemberSetup<E::Transport>,
     ) -> Result<(Member<E>, Workers), StartError> {
         let (inner, workers) = start::<E>(setup).await?;
-        Ok((Member { inner, defragmenter: OnceLock::new() }, workers))
+        Ok((Member { inner }, workers))
     }
 
     /// Proposes a command for `sender`, and waits until it is applied here or refused. Every write of a client enters

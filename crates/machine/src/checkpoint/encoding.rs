@@ -162,8 +162,7 @@ impl Encoding {
     pub(super) fn of_backup(pin: Pin, metadata: BackupMetadata) -> Encoding {
         let Pin { view, position, state, leases, auth } = pin;
         let contents = Contents { position, state, leases, auth: auth.without_token_key().into() };
-        let export =
-            view.export_after(metadata.base.map_or(0, |base| base.revision)).without_index();
+        let export = view.export_after(metadata.base.map_or(0, |base| base.revision));
         Encoding::of_state(contents, (view.revisions(), export), metadata, Some(Seal::new()))
     }
 

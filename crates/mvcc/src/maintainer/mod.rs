@@ -41,7 +41,6 @@ use crate::hash::HashResult;
 use crate::maintainer::hashing::Hashing;
 use crate::maintainer::passes::Passes;
 use crate::maintainer::plan::Planner;
-use crate::maintainer::requests::Notifier;
 use crate::maintainer::rewrite::Rewrite;
 use crate::maintainer::sweep::Sweep;
 use crate::sealed::{SealRequest, Sealed};
@@ -66,7 +65,6 @@ pub struct Maintainer {
 /// The state of a maintainer.
 pub(crate) struct Worker {
     requests: Arc<Requests>,
-    notifier: Notifier,
     core: Core,
     failed: Option<StoreError>,
     reserve_bytes: u64,
@@ -114,7 +112,6 @@ impl Maintainer {
     pub(crate) fn new(requests: Arc<Requests>, core: Core) -> Maintainer {
         let worker = Arc::new(Mutex::new(Worker {
             requests: requests.clone(),
-            notifier: Notifier(requests.clone()),
             core,
             failed: None,
             reserve_bytes: 0,
@@ -213,7 +210,6 @@ impl Worker {
         self.core.reserve_bytes = self.reserve_bytes;
         self.core.floor_bytes = self.floor_bytes;
         let result = work(&mut self.core, &self.requests);
-        self.notifier.notify();
         let lacks_space = result.as_ref().is_err_and(FileError::is_out_of_space);
         self.core.engine.lacks_space.store(lacks_space, Ordering::Relaxed);
         if lacks_space {

@@ -24,41 +24,6 @@ pub(crate) struct Requests {
     hurry_count: AtomicUsize,
     /// Changes after this revision are not dropped, even if they are compacted.
     pub held_after: Mutex<Option<i64>>,
-    pub listener: Mutex<Listener>,
-}
-
-type Ended = Box<dyn FnOnce(DefragmentationStatus) + Send>;
-
-/// A caller that is notified when its defragmentation ends.
-#[derive(Default)]
-pub(crate) struct Listener {
-    pub waiting: Option<(Defragmentation, Ended)>,
-    /// True once the maintainer is gone, so that no defragmentation ends any more.
-    pub is_closed: bool,
-}
-
-/// Notifies the [`Listener`], at the latest when it is dropped with its maintainer.
-pub(super) struct Notifier(pub Arc<Requests>);
-
-impl Notifier {
-    /// Notifies the listener if its defragmentation has ended, or never will.
-    pub fn notify(&self) {
-        let mut listener = self.0.listener.lock();
-        let is_closed = listener.is_closed;
-        let ended = listener.waiting.take_if(|(request, _)| is_closed || !request.is_running());
-        // The callback may begin the next defragmentation.
-        drop(listener);
-        if let Some((request, ended)) = ended {
-            ended(request.status());
-        }
-    }
-}
-
-impl Drop for Notifier {
-    fn drop(&mut self) {
-        self.0.listener.lock().is_closed = true;
-        self.notify();
-    }
 }
 
 impl Requests {

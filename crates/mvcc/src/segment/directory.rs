@@ -207,17 +207,6 @@ impl SegmentDirectory {
         retired.map(|known| known.file.bytes()).sum()
     }
 
-    /// True if nobody holds some file.
-    pub(crate) fn has_unused(&self) -> bool {
-        self.shared.files.lock().values().any(|known| !known.is_held())
-    }
-
-    /// True if somebody holds a file that the running store has replaced.
-    pub(crate) fn has_held(&self) -> bool {
-        let files = self.shared.files.lock();
-        files.values().any(|known| matches!(known.usage, Usage::Retired(_)) && known.is_held())
-    }
-
     /// Records the files of the running store. Those that it had before are retired.
     pub(crate) fn set_current<'a>(
         &self,

@@ -18,12 +18,10 @@ use crate::tail::Tail;
 use crate::time_marks::TimeMark;
 use crate::view::View;
 
-/// Returns the changes of a state in blocks, oldest first. It keeps the segments of the state.
+/// Returns the changes of a state in blocks, oldest first. It keeps the segments of the state, and not its index.
 #[derive(Clone)]
 pub struct Export {
     content: Content,
-    /// The exported view. None if the export holds no index.
-    view: Option<View>,
     pinned_files: PinnedFiles,
     /// The first change that was not exported yet.
     next_change: u64,
@@ -50,7 +48,7 @@ impl View {
     /// [`View::deletions_after`], even if later compactions removed history between the two: see
     /// [`Splice`](crate::Splice).
     pub fn export_after(&self, revision: i64) -> Export {
-        Export { view: Some(self.clone()), ..Export::new(self.pinned().content.clone(), revision) }
+        Export::new(self.pinned().content.clone(), revision)
     }
 
     /// The view has a tombstone for every deletion after this main revision; -1 if no tombstone was ever dropped. It is
@@ -110,16 +108,7 @@ impl Export {
         let next_change = content.change_at(Revision::new(after.saturating_add(1), 0));
         let segments = content.segments.seek(|slot| slot.change < next_change);
         let pinned_files = PinnedFiles::for_reading(segments.map(|segment| &segment.file));
-        Export { pinned_files, content, view: None, next_change, next_serial: 1, outline: None }
-    }
-
-    /// Lets go of the view's index, which takes more memory the longer it is held while keys change.
-    pub fn without_index(self) -> Export {
-        Export { view: None, ..self }
-    }
-
-    pub(crate) fn view(&self) -> Option<&View> {
-        self.view.as_ref()
+        Export { pinned_files, content, next_change, next_serial: 1, outline: None }
     }
 
     /// The segment files that the export keeps.

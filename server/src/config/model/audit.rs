@@ -153,7 +153,7 @@ mod tests {
 
     fn parsed(line: &str) -> Result<Option<AuditOptions>, String> {
         match read(line.split_whitespace().map(OsString::from), []) {
-            Ok(Request { command: Command::Serve(options), .. }) => Ok(options.audit),
+            Ok(Request { command: Command::Serve(options), .. }) => Ok(options.0.audit),
             Ok(other) => panic!("{other:?}"),
             Err(error) => Err(error.to_string()),
         }

@@ -90,11 +90,11 @@ fn has_memory_settings(config: &MemberConfig) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use crate::config::tests::values::options;
+    use crate::config::tests::values::serve;
 
     /// The refusal of these flags by a build that lacks only `feature`.
     fn refusal(line: &str, feature: &str) -> Option<String> {
-        let config = options(line, &[]).into_model();
+        let config = serve(line, &[]);
         config.check_against(|one| one.feature != feature).err().map(|error| error.to_string())
     }
 

@@ -186,7 +186,7 @@ mod tests {
     fn parsed(arguments: &[&str]) -> Result<GatewayOptions, String> {
         let request = read(arguments.iter().map(OsString::from), std::iter::empty());
         match request.map_err(|error| error.to_string())?.command {
-            Command::Serve(options) => Ok(options.gateway),
+            Command::Serve(options) => Ok(options.0.gateway),
             other => panic!("{other:?}"),
         }
     }

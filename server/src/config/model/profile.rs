@@ -208,21 +208,21 @@ mod tests {
     use kvorum_heap::Policy;
 
     use super::*;
-    use crate::config::tests::values::{options, refusal};
+    use crate::config::tests::values::{refusal, serve};
 
     #[test]
     fn every_way_to_set_the_profile_is_read() {
-        assert_eq!(options("", &[]).profile, Profile::Standard);
-        assert_eq!(options("--profile=standard", &[]).profile, Profile::Standard);
-        assert_eq!(options("--profile small", &[]).profile, Profile::Small);
-        assert_eq!(options("", &[("KVORUM_PROFILE", "small")]).profile, Profile::Small);
+        assert_eq!(serve("", &[]).resources.profile, Profile::Standard);
+        assert_eq!(serve("--profile=standard", &[]).resources.profile, Profile::Standard);
+        assert_eq!(serve("--profile small", &[]).resources.profile, Profile::Small);
+        assert_eq!(serve("", &[("KVORUM_PROFILE", "small")]).resources.profile, Profile::Small);
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("kvorum.yaml");
         fs::write(&file, "profile: small\n").unwrap();
         let line = format!("--config-file {}", file.display());
-        assert_eq!(options(&line, &[]).profile, Profile::Small);
+        assert_eq!(serve(&line, &[]).resources.profile, Profile::Small);
         fs::write(&file, "name: a\n").unwrap();
-        assert_eq!(options(&line, &[("KVORUM_PROFILE", "small")]).profile, Profile::Small);
+        assert_eq!(serve(&line, &[("KVORUM_PROFILE", "small")]).resources.profile, Profile::Small);
     }
 
     #[test]
@@ -233,13 +233,13 @@ mod tests {
 
     #[test]
     fn flags_win_over_the_profile() {
-        let unset = options("--profile small", &[]).config.memory;
+        let unset = serve("--profile small", &[]).resources.memory;
         assert_eq!(unset, Profile::Small.memory());
         let line = "--profile small --heap-policy latency --heap-arenas 3";
-        let memory = options(line, &[]).config.memory;
+        let memory = serve(line, &[]).resources.memory;
         assert_eq!((memory.policy, memory.arenas), (Some(Policy::Latency), Some(3)));
         assert_eq!(memory.quiet_purge_ms, unset.quiet_purge_ms, "it was not given");
-        assert_eq!(options("", &[]).config.memory, MemorySettings::default());
+        assert_eq!(serve("", &[]).resources.memory, MemorySettings::default());
     }
 
     #[test]

@@ -96,7 +96,7 @@ mod tests {
 
     fn settings(flags: &[&str]) -> Result<MemorySettings, RequestError> {
         match read(flags.iter().map(OsString::from), [])?.command {
-            Command::Serve(options) => Ok(options.config.memory),
+            Command::Serve(options) => Ok(options.0.resources.memory),
             other => panic!("{other:?}"),
         }
     }

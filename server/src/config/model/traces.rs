@@ -135,7 +135,7 @@ mod tests {
         let arguments = flags.split_whitespace().map(OsString::from);
         let request = read_all(arguments, std::iter::empty());
         match request.map_err(|error| error.to_string())?.command {
-            Command::Serve(options) => Ok(options.operations.traces),
+            Command::Serve(options) => Ok(options.0.telemetry.traces),
             other => panic!("{other:?}"),
         }
     }
@@ -149,7 +149,7 @@ mod tests {
         let variables = variables.map(|(name, value)| (name.into(), value.into()));
         let request = read_all(["--enable-distributed-tracing".into()], variables).unwrap();
         let Command::Serve(options) = request.command else { panic!("a member") };
-        let traces = options.operations.traces.unwrap();
+        let traces = options.0.telemetry.traces.unwrap();
         assert_eq!(traces.resource_attributes, [("zone".to_owned(), "a,b".to_owned())]);
         assert_eq!(traces.headers, [("Authorization".to_owned(), "Bearer x=".to_owned())]);
         let expected = [ATTRIBUTES_VARIABLE, HEADERS_VARIABLES[1]]

@@ -65,7 +65,7 @@ impl File {
         read(["--config-file".into(), self.path().into()].into_iter().chain(flags), variables)
     }
 
-    fn options(&self) -> MemberOptions {
+    fn options(&self) -> MemberConfig {
         options(self.read("", &[]).unwrap())
     }
 
@@ -75,28 +75,34 @@ impl File {
     }
 }
 
-fn options(request: Request) -> MemberOptions {
+fn options(request: Request) -> MemberConfig {
     match request.command {
-        Command::Serve(options) => *options,
+        Command::Serve(options) => options.0,
         other => panic!("{other:?}"),
     }
 }
 
 #[test]
 fn all_kinds_of_settings_are_read() {
-    let MemberOptions { config, security, process, .. } = File::new(SAMPLE).options();
-    assert_eq!((config.name.as_str(), config.data_dir.to_str()), ("m1", Some("/var/lib/etcd")));
-    assert_eq!(config.heartbeat_interval, Duration::from_millis(200));
-    assert_eq!(config.watch_progress_notify_interval, Duration::from_secs(5));
-    assert_eq!(config.auto_compaction, AutoCompaction::Periodic(Duration::from_secs(3600)));
-    assert_eq!(config.log.level, LogLevel::Debug);
-    assert!(!config.membership.strict_reconfig_check);
-    let clients = security.clients.tls.unwrap();
+    let config = File::new(SAMPLE).options();
+    assert_eq!(
+        (config.name.as_str(), config.storage.data_dir.to_str()),
+        ("m1", Some("/var/lib/etcd"))
+    );
+    assert_eq!(config.raft.heartbeat_interval, Duration::from_millis(200));
+    assert_eq!(config.clients.watch_progress_notify_interval, Duration::from_secs(5));
+    assert_eq!(
+        config.maintenance.auto_compaction,
+        AutoCompaction::Periodic(Duration::from_secs(3600))
+    );
+    assert_eq!(config.telemetry.log.options.level, LogLevel::Debug);
+    assert!(!config.raft.membership.strict_reconfig_check);
+    let clients = config.security.clients.tls.unwrap();
     assert_eq!(clients.certificate, Some(KeyPair::new("c.pem", "k.pem")));
     assert_eq!(clients.allowed, Allowed::CommonNames(vec!["a".to_owned(), "b".to_owned()]));
-    assert!(clients.client_auth && clients.trusted_ca.is_some() && security.peers.auto);
-    assert!(process.logs_as_etcd);
-    assert_eq!(process.log_outputs, [LogOutput::Stderr]);
+    assert!(clients.client_auth && clients.trusted_ca.is_some() && config.security.peers.auto);
+    assert!(config.telemetry.log.is_as_etcd);
+    assert_eq!(config.telemetry.log.outputs, [LogOutput::Stderr]);
 }
 
 #[test]
@@ -124,7 +130,7 @@ fn files_load_the_same_however_they_were_saved() {
 #[test]
 fn forms_that_tools_write_are_read() {
     let helm = File::new("quota-backend-bytes: 8.589934592e+09\n").options();
-    assert_eq!(helm.config.quota_backend_bytes, Some(8 << 30));
+    assert_eq!(helm.storage.quota_backend_bytes, Some(8 << 30));
     let aliased =
         "client-transport-security: &tls\n  auto-tls: true\npeer-transport-security: *tls\n";
     let json = "{\n\t\"client-transport-security\": {\"auto-tls\": true},\n\t\"peer-transport-security\": {\n\t\t\
@@ -202,14 +208,14 @@ fn flags_and_variables_of_etcd_are_ignored_beside_a_file() {
     let ignored =
         "ignored beside a configuration file, as in etcd: --name, ETCD_DATA_DIR, --enable-pprof";
     assert_eq!(request.warnings, [ignored]);
-    let MemberOptions { config, import_etcd_data, .. } = options(request);
-    assert_eq!((config.name.as_str(), config.auto_disarm), ("a", true));
-    assert_eq!(config.data_dir.to_str(), Some("a.kvorum"));
-    assert_eq!(config.advertise_client_urls[0].as_str(), "http://localhost:2379");
-    assert!(import_etcd_data);
+    let config = options(request);
+    assert_eq!((config.name.as_str(), config.storage.auto_disarm), ("a", true));
+    assert_eq!(config.storage.data_dir.to_str(), Some("a.kvorum"));
+    assert_eq!(config.network.advertise_client_urls[0].as_str(), "http://localhost:2379");
+    assert!(config.bootstrap.import_etcd_data);
 
     let variable = read([], [("ETCD_CONFIG_FILE".into(), file.path().into())]);
-    assert_eq!(options(variable.unwrap()).config.name, "a");
+    assert_eq!(options(variable.unwrap()).name, "a");
 }
 
 #[test]
@@ -224,5 +230,5 @@ fn settings_that_do_not_count_cause_warnings() {
         "FILE:5: name is set a second time, line 2 does not count",
     ];
     assert_eq!(warnings, expected);
-    assert_eq!(options(request).config.name, "c");
+    assert_eq!(options(request).name, "c");
 }

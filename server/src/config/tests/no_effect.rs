@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::values::{Environment, options, refusal, run, serve};
+use super::values::{Environment, refusal, run, serve};
 use crate::config::*;
 
 /// Asserts that the settings give a warning about `source`, and are those of `same`.
@@ -10,7 +10,7 @@ fn assert_ignored(line: &str, environment: Environment<'_>, source: &str, same: 
     let warnings = run(line, environment).unwrap().warnings;
     let start = format!("{source} is ignored: ");
     assert!(warnings.iter().any(|warning| warning.starts_with(&start)), "{line}: {warnings:?}");
-    assert_eq!(options(line, environment), options(same, &[]), "{line}");
+    assert_eq!(serve(line, environment), serve(same, &[]), "{line}");
 }
 
 #[test]
@@ -68,14 +68,14 @@ fn other_spellings_of_a_value_are_read() {
         ("--grpc-keepalive-interval -1s", "--grpc-keepalive-interval 0"),
         ("--log-level warning --max-txn-ops 0x10", "--log-level warn --max-txn-ops 16"),
     ] {
-        assert_eq!(options(line, &[]), options(same, &[]), "{line}");
+        assert_eq!(serve(line, &[]), serve(same, &[]), "{line}");
     }
 }
 
 #[test]
 fn the_size_of_requests_is_capped_with_a_warning() {
     let line = "--max-request-bytes 104857600";
-    assert_eq!(serve(line, &[]).limits.max_request_bytes, 32 << 20);
+    assert_eq!(serve(line, &[]).clients.limits.max_request_bytes, 32 << 20);
     let expected =
         "--max-request-bytes[104857600] is capped at 33554432: larger requests are refused";
     assert_eq!(run(line, &[]).unwrap().warnings, [expected]);
@@ -113,5 +113,5 @@ fn flags_may_stand_in_front_of_a_snapshot_command() {
     let Command::Snapshot(SnapshotCommand::Restore(restore)) = command else {
         panic!("{command:?}")
     };
-    assert_eq!(restore.member.data_dir.to_str(), Some("/d"));
+    assert_eq!(restore.member.0.storage.data_dir.to_str(), Some("/d"));
 }

@@ -1,9 +1,8 @@
 //! Tests of the settings that are refused or warned about, in etcd's words.
 
-use std::ffi::OsString;
 use std::time::Duration;
 
-use super::values::{options, refusal, run, serve};
+use super::values::{refusal, run, serve};
 use crate::config::*;
 
 #[test]
@@ -111,7 +110,7 @@ fn etcds_rules_hold() {
 
 #[test]
 fn files_secure_the_ports() {
-    let security = options(
+    let security = serve(
         "--cert-file c --key-file k --trusted-ca-file ca --client-cert-allowed-hostname a,b \
          --peer-cert-file pc --peer-key-file pk --peer-client-cert-auth --peer-cert-allowed-cn m1,m2 \
          --peer-crl-file crl --tls-min-version TLS1.3 --self-signed-cert-validity 2 \
@@ -141,7 +140,7 @@ fn files_secure_the_ports() {
     assert_eq!(security.clients, PortSecurity { tls: Some(clients), auto: false });
     assert_eq!(security.peers, PortSecurity { tls: Some(peers), auto: false });
     assert_eq!(security.self_signed_validity, Duration::from_secs(2 * 365 * 24 * 60 * 60));
-    assert_eq!(options("--tls-min-version TLS1.2", &[]).security, Security::default());
+    assert_eq!(serve("--tls-min-version TLS1.2", &[]).security, Security::default());
 }
 
 #[test]
@@ -175,20 +174,6 @@ fn combinations_that_do_not_fit_are_refused_in_etcds_words() {
     let refused = refusal("--auto-tls --cipher-suites TLS_RSA_WITH_AES_128_CBC_SHA", &[]);
     assert!(refused.contains("must be one of: TLS_AES_"), "{refused}");
     serve("--listen-peer-urls https://127.0.0.1:1 --peer-auto-tls", &[]);
-}
-
-#[test]
-#[allow(deprecated, reason = "programs written for 0.1.0 call it")]
-fn the_parser_of_0_1_0_refuses_newer_settings() {
-    let parsed = |line: &str| parse(line.split_whitespace().map(OsString::from), []);
-    match parsed("--name a").unwrap().invocation {
-        Invocation::Serve(config) => assert_eq!(*config, serve("--name a", &[])),
-        other => panic!("{other:?}"),
-    }
-    assert!(matches!(parsed("dev").unwrap().invocation, Invocation::Dev(_)));
-    for line in ["dev --tls", "--auto-tls", "--peer-cert-file c"] {
-        assert!(matches!(parsed(line), Err(ConfigError::Unsupported(_))), "{line}");
-    }
 }
 
 #[test]

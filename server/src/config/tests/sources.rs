@@ -20,7 +20,7 @@ fn every_way_to_write_a_flag_is_read() {
         ("--unsafe-no-fsync --name=a", true),
     ];
     for (line, expected) in switches {
-        assert_eq!(serve(line, &[]).unsafe_no_fsync, expected, "{line}");
+        assert_eq!(serve(line, &[]).storage.unsafe_no_fsync, expected, "{line}");
     }
 }
 
@@ -30,23 +30,26 @@ fn variables_set_flags_and_an_empty_one_is_unset() {
     assert_eq!(serve("", &[("ETCD_NAME", "a")]).name, "a");
     assert_eq!(serve("", &[("ETCD_NAME", "")]).name, "default");
     assert_eq!(serve("--name a", &[("ETCD_NAME", "")]).name, "a");
-    assert_eq!(serve("", &[("ETCD_SNAPSHOT_CATCHUP_ENTRIES", "9")]).snapshot_catchup_entries, 9);
-    assert!(serve("", &[("KVORUM_UNSAFE_NO_FSYNC", "t")]).unsafe_no_fsync);
+    assert_eq!(
+        serve("", &[("ETCD_SNAPSHOT_CATCHUP_ENTRIES", "9")]).raft.snapshot_catchup_entries,
+        9
+    );
+    assert!(serve("", &[("KVORUM_UNSAFE_NO_FSYNC", "t")]).storage.unsafe_no_fsync);
 }
 
 #[test]
 fn an_empty_list_of_urls_changes_nothing() {
     let line = "--listen-metrics-urls= --listen-peer-urls http://127.0.0.1:1 --listen-peer-urls=";
     let config = serve(line, &[]);
-    assert!(config.listen_metrics_urls.is_empty());
-    assert_eq!(config.listen_peer_urls[0].as_str(), "http://127.0.0.1:1");
+    assert!(config.network.listen_metrics_urls.is_empty());
+    assert_eq!(config.network.listen_peer_urls[0].as_str(), "http://127.0.0.1:1");
 }
 
 #[test]
 fn equal_settings_do_not_conflict() {
     let same = [("KVORUM_NAME", "a"), ("ETCD_NAME", "a")];
     assert_eq!(serve("--name a", &same).name, "a");
-    assert!(serve("--unsafe-no-fsync", &[("ETCD_UNSAFE_NO_FSYNC", "1")]).unsafe_no_fsync);
+    assert!(serve("--unsafe-no-fsync", &[("ETCD_UNSAFE_NO_FSYNC", "1")]).storage.unsafe_no_fsync);
     let urls = [("ETCD_INITIAL_ADVERTISE_PEER_URLS", "http://h:2,http://h:1")];
     serve("--initial-advertise-peer-urls http://h:1,http://h:2", &urls);
 }

@@ -13,15 +13,11 @@ pub(crate) fn run(line: &str, environment: Environment<'_>) -> Result<Request, R
     read(line.split_whitespace().map(OsString::from), variables)
 }
 
-pub(crate) fn options(line: &str, environment: Environment<'_>) -> MemberOptions {
+pub(crate) fn serve(line: &str, environment: Environment<'_>) -> MemberConfig {
     match run(line, environment).unwrap().command {
-        Command::Serve(options) => *options,
+        Command::Serve(options) => options.0,
         other => panic!("{line}: {other:?}"),
     }
-}
-
-pub(crate) fn serve(line: &str, environment: Environment<'_>) -> Config {
-    options(line, environment).config
 }
 
 pub(crate) fn refusal(line: &str, environment: Environment<'_>) -> String {
@@ -36,24 +32,27 @@ fn texts(urls: &[ServerUrl]) -> Vec<&str> {
 fn without_flags_a_member_has_etcds_defaults() {
     let config = serve("", &[]);
     assert_eq!(config.name, "default");
-    assert_eq!(config.data_dir, PathBuf::from("default.kvorum"));
-    assert_eq!(config.wal_dir, None);
-    assert_eq!(texts(&config.listen_client_urls), ["http://localhost:2379"]);
-    assert_eq!(texts(&config.advertise_client_urls), ["http://localhost:2379"]);
-    assert_eq!(texts(&config.listen_peer_urls), ["http://localhost:2380"]);
-    assert_eq!(texts(&config.initial_advertise_peer_urls), ["http://localhost:2380"]);
-    assert_eq!(config.initial_cluster.to_string(), "default=http://localhost:2380");
-    assert_eq!(config.initial_cluster_state, ClusterState::New);
-    assert_eq!(config.initial_cluster_token, "etcd-cluster");
-    assert_eq!(config.heartbeat_interval, Duration::from_millis(100));
-    assert_eq!(config.election_timeout, Duration::from_secs(1));
-    assert_eq!(config.snapshot_catchup_entries, 5000);
-    assert_eq!(config.membership, MembershipPolicy::default());
-    assert!(config.pre_vote);
-    assert_eq!(config.limits, Limits::default());
-    assert_eq!(config.limits.max_request_bytes, 1_572_864);
-    assert_eq!(config.log, LogOptions { level: LogLevel::Info, format: LogFormat::Json });
-    assert!(!config.unsafe_no_fsync);
+    assert_eq!(config.storage.data_dir, PathBuf::from("default.kvorum"));
+    assert_eq!(config.storage.wal_dir, None);
+    assert_eq!(texts(&config.network.listen_client_urls), ["http://localhost:2379"]);
+    assert_eq!(texts(&config.network.advertise_client_urls), ["http://localhost:2379"]);
+    assert_eq!(texts(&config.network.listen_peer_urls), ["http://localhost:2380"]);
+    assert_eq!(texts(&config.network.initial_advertise_peer_urls), ["http://localhost:2380"]);
+    assert_eq!(config.bootstrap.initial_cluster.to_string(), "default=http://localhost:2380");
+    assert_eq!(config.bootstrap.initial_cluster_state, ClusterState::New);
+    assert_eq!(config.bootstrap.initial_cluster_token, "etcd-cluster");
+    assert_eq!(config.raft.heartbeat_interval, Duration::from_millis(100));
+    assert_eq!(config.raft.election_timeout, Duration::from_secs(1));
+    assert_eq!(config.raft.snapshot_catchup_entries, 5000);
+    assert_eq!(config.raft.membership, MembershipPolicy::default());
+    assert!(config.raft.pre_vote);
+    assert_eq!(config.clients.limits, Limits::default());
+    assert_eq!(config.clients.limits.max_request_bytes, 1_572_864);
+    assert_eq!(
+        config.telemetry.log.options,
+        LogOptions { level: LogLevel::Info, format: LogFormat::Json }
+    );
+    assert!(!config.storage.unsafe_no_fsync);
     config.check_bootstrap().unwrap();
 }
 
@@ -69,30 +68,33 @@ fn values_reach_their_fields() {
          --max-concurrent-streams 10 --log-level DEBUG --log-format console",
         &[],
     );
-    assert_eq!(config.data_dir, PathBuf::from("/d"));
-    assert_eq!(config.wal_dir, Some(PathBuf::from("/w")));
-    assert_eq!(texts(&config.listen_client_urls), ["http://127.0.0.1:1", "unix:///s"]);
-    assert_eq!(texts(&config.initial_advertise_peer_urls), ["http://h:2", "http://h:3"]);
+    assert_eq!(config.storage.data_dir, PathBuf::from("/d"));
+    assert_eq!(config.storage.wal_dir, Some(PathBuf::from("/w")));
+    assert_eq!(texts(&config.network.listen_client_urls), ["http://127.0.0.1:1", "unix:///s"]);
+    assert_eq!(texts(&config.network.initial_advertise_peer_urls), ["http://h:2", "http://h:3"]);
     let cluster = "a=http://g:2,b=http://h:2,b=http://h:3";
-    assert_eq!(config.initial_cluster.to_string(), cluster);
-    assert_eq!(config.initial_cluster_state, ClusterState::Existing);
-    assert_eq!(config.initial_cluster_token, "t");
-    assert_eq!(config.heartbeat_interval, Duration::from_millis(10));
-    assert_eq!(config.election_timeout, Duration::from_millis(50));
-    assert_eq!(config.snapshot_catchup_entries, 7);
+    assert_eq!(config.bootstrap.initial_cluster.to_string(), cluster);
+    assert_eq!(config.bootstrap.initial_cluster_state, ClusterState::Existing);
+    assert_eq!(config.bootstrap.initial_cluster_token, "t");
+    assert_eq!(config.raft.heartbeat_interval, Duration::from_millis(10));
+    assert_eq!(config.raft.election_timeout, Duration::from_millis(50));
+    assert_eq!(config.raft.snapshot_catchup_entries, 7);
     let limits = Limits {
         max_request_bytes: 8,
         max_txn_ops: 9,
         max_concurrent_streams: 10,
         ..Limits::default()
     };
-    assert_eq!(config.limits, limits);
-    assert_eq!(config.log, LogOptions { level: LogLevel::Debug, format: LogFormat::Console });
+    assert_eq!(config.clients.limits, limits);
+    assert_eq!(
+        config.telemetry.log.options,
+        LogOptions { level: LogLevel::Debug, format: LogFormat::Console }
+    );
 }
 
 #[test]
 fn flags_turn_on_corruption_checks() {
-    let checks = |line: &str| serve(line, &[]).corruption_checks;
+    let checks = |line: &str| serve(line, &[]).maintenance.corruption_checks;
     assert_eq!(checks(""), CorruptionChecks::default());
     assert_eq!(checks("--corrupt-check-time 0s --compact-hash-check-time 5s"), checks(""));
     let all = "--corrupt-check-time 1h --compact-hash-check-enabled --compact-hash-check-time 5s \
@@ -112,7 +114,7 @@ fn flags_turn_on_corruption_checks() {
 fn flags_set_the_compaction_steps() {
     let steps = |line: &str| {
         let config = serve(line, &[]);
-        (config.compaction_batch_limit, config.compaction_sleep_interval)
+        (config.maintenance.compaction_batch_limit, config.maintenance.compaction_sleep_interval)
     };
     assert_eq!(steps(""), (4096, Duration::ZERO));
     assert_eq!(steps("--compaction-batch-limit 0"), (4096, Duration::ZERO));
@@ -127,8 +129,8 @@ fn flags_set_the_membership_rules() {
     let config = serve(line, &[]);
     let policy =
         MembershipPolicy { strict_reconfig_check: false, max_learners: 3, auto_promote: true };
-    assert_eq!((config.membership, config.pre_vote), (policy, false));
-    let learners = |line: &str| serve(line, &[]).membership.max_learners;
+    assert_eq!((config.raft.membership, config.raft.pre_vote), (policy, false));
+    let learners = |line: &str| serve(line, &[]).raft.membership.max_learners;
     assert_eq!(learners("--experimental-max-learners=2"), 2);
     assert_eq!(learners("--max-learners=2 --experimental-max-learners=2"), 2);
     assert_eq!(
@@ -139,7 +141,7 @@ fn flags_set_the_membership_rules() {
 
 #[test]
 fn flags_set_the_lease_checkpoint_interval() {
-    let interval = |line| serve(line, &[]).lease_checkpoint_interval.as_secs();
+    let interval = |line| serve(line, &[]).raft.lease_checkpoint_interval.as_secs();
     assert_eq!(interval(""), 300);
     assert_eq!(interval("--lease-checkpoint-interval 0"), 300);
     assert_eq!(interval("--lease-checkpoint-interval 1m30s"), 90);
@@ -161,7 +163,7 @@ fn sizes_and_durations_take_units() {
         ("election-timeout", "2s", "2000"),
         ("auth-token-ttl", "1d", "86400"),
     ] {
-        let parsed = |value| format!("{:?}", options(&format!("--{flag}={value}"), &[]));
+        let parsed = |value| format!("{:?}", serve(&format!("--{flag}={value}"), &[]));
         assert_eq!(parsed(with_unit), parsed(plain), "{flag}");
     }
     let same = [("ETCD_QUOTA_BACKEND_BYTES", "1024"), ("ETCD_ELECTION_TIMEOUT", "2000")];
@@ -171,19 +173,19 @@ fn sizes_and_durations_take_units() {
 
 #[test]
 fn the_quota_is_etcds_unless_it_is_set() {
-    let quota = |line: &str| serve(line, &[]).quota_backend_bytes;
+    let quota = |line: &str| serve(line, &[]).storage.quota_backend_bytes;
     assert_eq!(quota(""), Some(2_147_483_648));
     assert_eq!(quota("--quota-backend-bytes 0"), Some(2_147_483_648));
     assert_eq!(quota("--quota-backend-bytes 5000"), Some(5000));
     assert_eq!(quota("--quota-backend-bytes=-1"), None);
     let refused = refusal("--quota-backend-bytes 1.5", &[]);
     assert!(refused.contains("it must be a size"), "{refused}");
-    assert!(serve("--auto-disarm", &[]).auto_disarm);
+    assert!(serve("--auto-disarm", &[]).storage.auto_disarm);
 }
 
 #[test]
 fn history_is_retained_by_age_or_by_count() {
-    let retention = |line: &str| serve(line, &[]).auto_compaction;
+    let retention = |line: &str| serve(line, &[]).maintenance.auto_compaction;
     let hours = |count: u64| AutoCompaction::Periodic(Duration::from_secs(count * 60 * 60));
     assert_eq!(retention(""), AutoCompaction::Off);
     assert_eq!(retention("--auto-compaction-retention 0"), AutoCompaction::Off);
@@ -210,7 +212,7 @@ fn history_is_retained_by_age_or_by_count() {
 
 #[test]
 fn the_shortest_ttl_is_one_and_a_half_election_timeouts_as_etcd_counts_them() {
-    let ttl = |line| options(line, &[]).into_model().raft.lease_ttl_min();
+    let ttl = |line| serve(line, &[]).raft.lease_ttl_min();
     assert_eq!(ttl(""), 2);
     assert_eq!(ttl("--heartbeat-interval 50 --election-timeout 500"), 1);
     // Three halves of 5 heartbeats are rounded down to 7 heartbeats.
@@ -220,7 +222,8 @@ fn the_shortest_ttl_is_one_and_a_half_election_timeouts_as_etcd_counts_them() {
 
 #[test]
 fn the_interval_of_progress_notifications_has_two_names_and_a_minimum() {
-    let interval = |line, environment| serve(line, environment).watch_progress_notify_interval;
+    let interval =
+        |line, environment| serve(line, environment).clients.watch_progress_notify_interval;
     let cases: [(&str, Environment<'_>, u64); 8] = [
         ("", &[], 600_000),
         ("--watch-progress-notify-interval 1m30s", &[], 90_000),
@@ -252,28 +255,31 @@ fn the_interval_of_progress_notifications_has_two_names_and_a_minimum() {
 
 #[test]
 fn flags_set_pings_slow_requests_and_ports() {
-    let operations = |line: &str| options(line, &[]).operations;
-    assert_eq!(operations(""), Operations::default());
+    let defaults = serve("", &[]);
+    assert_eq!(defaults.network.keep_alive, KeepAlive::default());
+    assert_eq!(defaults.telemetry.slow_requests, SlowRequests::default());
+    assert!(!defaults.network.reuse_port);
+    assert_eq!(defaults.resources.busy_poll, None);
     let line = "--grpc-keepalive-min-time 1s --grpc-keepalive-interval 1m --grpc-keepalive-timeout 2s \
                 --socket-reuse-port --warning-apply-duration 1ms \
                 --experimental-warning-unary-request-duration 2ms";
-    let set = operations(line);
+    let set = serve(line, &[]);
     let seconds = Duration::from_secs;
-    assert_eq!(set.keep_alive.client_interval_min, seconds(1));
-    assert_eq!(set.keep_alive.pings, Some((seconds(60), seconds(2))));
-    assert_eq!(operations("--grpc-keepalive-interval 0").keep_alive.pings, None);
-    assert_eq!(operations("--grpc-keepalive-timeout 0s").keep_alive.pings, None);
-    assert!(set.reuse_port);
-    let slow = set.slow_requests;
+    assert_eq!(set.network.keep_alive.client_interval_min, seconds(1));
+    assert_eq!(set.network.keep_alive.pings, Some((seconds(60), seconds(2))));
+    assert_eq!(serve("--grpc-keepalive-interval 0", &[]).network.keep_alive.pings, None);
+    assert_eq!(serve("--grpc-keepalive-timeout 0s", &[]).network.keep_alive.pings, None);
+    assert!(set.network.reuse_port);
+    let slow = set.telemetry.slow_requests;
     assert_eq!((slow.apply, slow.call), (Duration::from_millis(1), Duration::from_millis(2)));
-    assert_eq!(operations("--warning-unary-request-duration 0"), Operations::default());
-    assert_eq!(operations("--busy-poll=false").busy_poll, Some(false));
+    assert_eq!(serve("--warning-unary-request-duration 0", &[]), defaults);
+    assert_eq!(serve("--busy-poll=false", &[]).resources.busy_poll, Some(false));
 }
 
 #[test]
 fn initial_members_are_listed_or_discovered() {
     let line = "--discovery-srv example.org --discovery-srv-name a";
-    let found = options(line, &[]).operations.discovery.unwrap();
+    let found = serve(line, &[]).bootstrap.discovery.unwrap();
     assert_eq!((found.domain.as_str(), found.name.as_str()), ("example.org", "a"));
     let both = format!("{line} --initial-cluster default=http://localhost:2380");
     assert!(refusal(&both, &[]).starts_with("multiple discovery or bootstrap flags are set"));
@@ -281,23 +287,25 @@ fn initial_members_are_listed_or_discovered() {
 
 #[test]
 fn flags_set_the_outputs_of_the_log() {
-    let process = |line: &str| options(line, &[]).process;
-    assert_eq!(process("--logger="), ProcessOptions::default());
-    let set = process(
+    let unset = serve("--logger=", &[]);
+    assert_eq!(unset.telemetry.log, LogConfig::default());
+    assert!(!unset.resources.lock_memory);
+    let set = serve(
         "--log-outputs default,stdout,/log,stderr,systemd/journal --logger zap --memory-mlock \
          --enable-log-rotation --log-rotation-config-json {\"maxsize\":1,\"MaxAge\":2,\"compress\":true}",
+        &[],
     );
     let file = LogOutput::File("/log".into());
     let outputs = [LogOutput::Stderr, LogOutput::Stdout, file, LogOutput::Journal];
-    assert_eq!(set.log_outputs, outputs);
-    assert!(set.logs_as_etcd && set.lock_memory);
+    assert_eq!(set.telemetry.log.outputs, outputs);
+    assert!(set.telemetry.log.is_as_etcd && set.resources.lock_memory);
     let rotation = Rotation {
         bytes_max: 1 << 20,
         age_max: Some(Duration::from_secs(2 * 24 * 60 * 60)),
         compress: true,
         ..Rotation::default()
     };
-    assert_eq!(set.log_rotation, Some(rotation));
+    assert_eq!(set.telemetry.log.rotation, Some(rotation));
     for (line, words) in [
         ("--enable-log-rotation", "has 0"),
         ("--enable-log-rotation --log-outputs /a,/b", "has 2"),
@@ -312,5 +320,5 @@ fn flags_set_the_outputs_of_the_log() {
         let found = refusal(line, &[]);
         assert!(found.contains(words), "{line}: {found}");
     }
-    assert_eq!(serve("--debug", &[]).log.level, LogLevel::Debug);
+    assert_eq!(serve("--debug", &[]).telemetry.log.options.level, LogLevel::Debug);
 }

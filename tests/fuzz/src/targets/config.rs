@@ -12,7 +12,8 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 
-use kvorum_server::config::{self, Command, Config, MemberOptions, ServerUrl};
+use kvorum_server::config::{self, Command, MemberOptions};
+use kvorum_server::fuzz;
 
 /// Runs the target.
 pub fn config(bytes: &[u8]) {
@@ -29,8 +30,8 @@ pub fn config(bytes: &[u8]) {
             assert!((1..=2).contains(&error.exit_code()), "{error}: {}", error.exit_code());
         }
         Ok(Command::Serve(options)) => {
-            let _ = options.config.check_bootstrap();
-            check_written(&options.config);
+            let _ = fuzz::check_bootstrap(&options);
+            check_written(&options);
             check_variables(&arguments, &environment, &options);
         }
         Ok(_) => {}
@@ -60,47 +61,17 @@ fn serve(
 }
 
 /// Writes the settings that have a text form as flags, and parses them again.
-fn check_written(config: &Config) {
-    let urls =
-        |urls: &[ServerUrl]| urls.iter().map(ServerUrl::as_str).collect::<Vec<_>>().join(",");
-    let millis = |time: std::time::Duration| time.as_millis().to_string();
-    let mut flags = vec![
-        ("name", config.name.clone()),
-        ("listen-client-urls", urls(&config.listen_client_urls)),
-        ("listen-metrics-urls", urls(&config.listen_metrics_urls)),
-        ("advertise-client-urls", urls(&config.advertise_client_urls)),
-        ("listen-peer-urls", urls(&config.listen_peer_urls)),
-        ("initial-advertise-peer-urls", urls(&config.initial_advertise_peer_urls)),
-        ("initial-cluster-token", config.initial_cluster_token.clone()),
-        ("heartbeat-interval", millis(config.heartbeat_interval)),
-        ("election-timeout", millis(config.election_timeout)),
-        ("snapshot-catchup-entries", config.snapshot_catchup_entries.to_string()),
-    ];
-    // A default name may hold such letters, but a list of members cannot.
-    let is_plain = |name: &str| !name.is_empty() && !name.contains(['=', ',']);
-    let cluster = config.initial_cluster.to_string();
-    if !cluster.is_empty() && config.initial_cluster.members().all(|(name, _)| is_plain(name)) {
-        flags.push(("initial-cluster", cluster));
-    }
+fn check_written(options: &MemberOptions) {
+    let flags = fuzz::flags(options);
     let arguments = flags.iter().filter(|(_, value)| !value.is_empty());
     let arguments = arguments.map(|(name, value)| OsString::from(format!("--{name}={value}")));
     let again = config::read(arguments, Vec::new());
     let again = again.unwrap_or_else(|error| panic!("{flags:?} was understood before: {error}"));
     let Command::Serve(again) = again.command else { panic!("{flags:?} asks for a member") };
-    let again = again.config;
-    assert_eq!(again.name, config.name);
-    assert_eq!(again.listen_client_urls, config.listen_client_urls);
-    assert_eq!(again.listen_metrics_urls, config.listen_metrics_urls);
-    assert_eq!(again.advertise_client_urls, config.advertise_client_urls);
-    assert_eq!(again.listen_peer_urls, config.listen_peer_urls);
-    assert_eq!(again.initial_advertise_peer_urls, config.initial_advertise_peer_urls);
-    if flags.iter().any(|(name, _)| *name == "initial-cluster") {
-        assert_eq!(again.initial_cluster, config.initial_cluster);
+    let flags_again = fuzz::flags(&again);
+    for flag in &flags {
+        assert!(flags_again.contains(flag), "{flag:?} is not among {flags_again:?}");
     }
-    assert_eq!(
-        (again.heartbeat_interval, again.election_timeout, again.snapshot_catchup_entries),
-        (config.heartbeat_interval, config.election_timeout, config.snapshot_catchup_entries)
-    );
 }
 
 /// If every flag was given as `--name=value`, the same values as environment variables must give the same

@@ -49,7 +49,7 @@ async fn every_live_key_keeps_its_newest_version_and_dead_keys_go() {
 async fn physical_waits_for_the_scrubbing() {
     // With one change a step, removing the history takes far longer than a response.
     let slow = |builder: kvorum_server::Builder| {
-        let store = kvorum_mvcc::Options { compaction_step_changes: 1, ..Default::default() };
+        let store = kvorum_mvcc::Config { compaction_step_changes: 1, ..Default::default() };
         builder.in_memory().store_options(store)
     };
     let cluster = Cluster::of(1).configure(slow).start().await;

@@ -65,7 +65,7 @@ fn members(count: usize, clock: &Arc<HandClock>) -> ClusterBuilder {
 fn members_that_apply_nothing(count: usize, clock: &Arc<HandClock>) -> ClusterBuilder {
     let clock = clock.clone();
     // With this limit the store always counts as too far behind for another entry.
-    let store = kvorum_mvcc::Options { tail_bytes_max: 0, ..Default::default() };
+    let store = kvorum_mvcc::Config { tail_bytes_max: 0, ..Default::default() };
     Cluster::of(count)
         .configure(move |builder| clock.given_to(builder.in_memory().store_options(store.clone())))
 }

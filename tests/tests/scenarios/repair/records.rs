@@ -17,10 +17,11 @@ const VALUE_BYTES: usize = 600;
 
 /// Makes a member write each value to a segment at once, and read it from there every time.
 pub fn without_cache(builder: Builder) -> Builder {
-    builder.store_options(kvorum_mvcc::Options {
+    builder.store_options(kvorum_mvcc::Config {
         block_cache_bytes: 0,
         block_bytes: 1,
         batch_bytes: VALUE_BYTES,
+        segment_bytes: 128 * VALUE_BYTES as u64,
         ..Default::default()
     })
 }

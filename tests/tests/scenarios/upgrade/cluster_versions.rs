@@ -4,11 +4,9 @@ use std::time::Duration;
 
 use kvorum_consensus::ProposeError;
 use kvorum_machine::cluster_version::CLUSTER_VERSION_MAX;
-use kvorum_proto::entry::{CommandKind, RaiseLevel};
 use kvorum_server::Server;
 use kvorum_server::config::ServerUrl;
 use kvorum_testkit::Cluster;
-use prost::Message;
 
 use crate::upgrade::start;
 use crate::upgrade::versions::{Version, Versions};
@@ -41,15 +39,10 @@ async fn embed(cluster: &Cluster, member: usize) -> Server {
 
 /// Requests a cluster version until the members have announced the versions that they support.
 async fn raise(server: &Server, cluster_version: u32) -> Result<(), ProposeError> {
-    let request = RaiseLevel { level: cluster_version, ..RaiseLevel::default() }.encode_to_vec();
     loop {
-        #[expect(
-            deprecated,
-            reason = "no request raises the cluster version and does nothing else"
-        )]
-        let raised = server.member().propose(CommandKind::RaiseLevel, request.clone().into()).await;
+        let raised = server.raise_cluster_version(cluster_version).await;
         if !matches!(raised, Err(ProposeError::MemberSilent { .. })) {
-            return raised.map(drop);
+            return raised;
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }

@@ -1,10 +1,9 @@
-//! The command line as [`read`] and the deprecated [`parse`] return it.
+//! The command line as [`read`] returns it to a program that embeds a member.
 
 use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use super::config::{Config, MemberOptions};
 use crate::config::commands::dev::{DevArguments, DevControl};
 use crate::config::commands::follow::{
     BackSettings, FollowArguments, FollowRequest, SourceSettings,
@@ -19,8 +18,8 @@ use crate::config::commands::snapshot::{
 };
 use crate::config::commands::wal::WalCommand;
 use crate::config::commands::witness::WitnessCommand;
-use crate::config::error::ConfigError;
 use crate::config::flags::settings::Diagnostics;
+use crate::config::model::MemberConfig;
 use crate::config::model::logs::LogOptions;
 use crate::config::request_error::RequestError;
 
@@ -35,6 +34,10 @@ pub struct Request {
     /// Settings of etcd for which nothing needs doing, with the reasons; to be logged once logging has started.
     pub notes: Vec<String>,
 }
+
+/// All settings of a member, for [`Builder::from_options`](crate::Builder::from_options). The builder's methods change them.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct MemberOptions(pub(crate) MemberConfig);
 
 /// The command to run.
 #[derive(Clone, Debug)]
@@ -135,7 +138,7 @@ pub struct RestoreSettings {
     /// The backup file.
     pub path: PathBuf,
     /// Name, URLs and directories of the new member.
-    pub member: Box<Config>,
+    pub member: Box<MemberOptions>,
     /// Skips the check of the backup's digest.
     pub skip_hash_check: bool,
     /// Amount by which the revision is raised.
@@ -167,7 +170,7 @@ pub struct MigrateSettings {
     /// True if the members of the new cluster were named.
     pub names_members: bool,
     /// Name, URLs and data directory of the new member.
-    pub member: Box<Config>,
+    pub member: Box<MemberOptions>,
 }
 
 /// Parses the arguments (without the program's name) and the environment.
@@ -179,10 +182,10 @@ pub fn read(
     let (command, Diagnostics { notes, warnings, .. }) = match parse_action(arguments, environment)?
     {
         Action::Serve(member, diagnostics) => {
-            (Command::Serve(Box::new(MemberOptions::of(*member))), diagnostics)
+            (Command::Serve(Box::new(MemberOptions(*member))), diagnostics)
         }
         Action::Follow(FollowArguments { source, member }, diagnostics) => {
-            let member = Box::new(MemberOptions::of(*member));
+            let member = Box::new(MemberOptions(*member));
             (Command::Follow(FollowSettings { source, member }), diagnostics)
         }
         Action::Dev(DevArguments {
@@ -212,62 +215,6 @@ pub fn read(
     Ok(Request { command, warnings, notes })
 }
 
-/// Result of [`parse`].
-#[derive(Clone, Debug)]
-pub struct Parsed {
-    /// The command to run.
-    pub invocation: Invocation,
-    /// Warnings to log once the log is set up.
-    pub warnings: Vec<String>,
-}
-
-/// The command to run.
-#[derive(Clone, Debug)]
-pub enum Invocation {
-    /// Start a member.
-    Serve(Box<Config>),
-    /// Start a temporary cluster in this process.
-    Dev(DevOptions),
-    /// Read the write-ahead log of a stopped member.
-    Wal(WalCommand),
-    /// Inspect or restore a backup.
-    Snapshot(SnapshotCommand),
-    /// Print this text and exit with 0.
-    Print(String),
-}
-
-/// Parses the arguments and the environment into a [`Config`]. A command line with a setting that it lacks is refused.
-#[deprecated(note = "use `read`, which knows all settings")]
-pub fn parse(
-    arguments: impl IntoIterator<Item = OsString>,
-    environment: impl IntoIterator<Item = (OsString, OsString)>,
-) -> Result<Parsed, ConfigError> {
-    let unsupported = |what: &str| ConfigError::Unsupported(vec![what.to_owned()]);
-    let Request { command, warnings, .. } =
-        read(arguments, environment).map_err(|error| match error {
-            RequestError::Config(error) => error,
-            newer => unsupported(&newer.to_string()),
-        })?;
-    let invocation = match command {
-        Command::Serve(options) if fits_config(&options) => {
-            Invocation::Serve(Box::new(options.config))
-        }
-        Command::Dev(DevCommand {
-            options,
-            tls: false,
-            address: None,
-            autopilot: false,
-            backups: false,
-            witness: false,
-        }) => Invocation::Dev(options),
-        Command::Wal(command) => Invocation::Wal(command),
-        Command::Snapshot(command) => Invocation::Snapshot(command),
-        Command::Print(text) => Invocation::Print(text),
-        _ => return Err(unsupported("settings that only `config::read` returns")),
-    };
-    Ok(Parsed { invocation, warnings })
-}
-
 fn snapshot(action: SnapshotAction) -> Command {
     let (command, others) = match action {
         SnapshotAction::Drill(settings) => return Command::Drill(settings),
@@ -293,7 +240,7 @@ fn snapshot(action: SnapshotAction) -> Command {
                 mark_compacted,
                 prefixes: _,
             } = arguments;
-            let member = Box::new(MemberOptions::of(*member).config);
+            let member = Box::new(MemberOptions(*member));
             let settings =
                 RestoreSettings { path, member, skip_hash_check, bump_revision, mark_compacted };
             (SnapshotCommand::Restore(settings), others)
@@ -307,12 +254,6 @@ fn snapshot(action: SnapshotAction) -> Command {
 
 fn migrate(arguments: ConvertArguments) -> Command {
     let ConvertArguments { from, from_wal_dir, skip_hash_check, names_members, member } = arguments;
-    let member = Box::new(MemberOptions::of(*member).config);
+    let member = Box::new(MemberOptions(*member));
     Command::Migrate(MigrateSettings { from, from_wal_dir, skip_hash_check, names_members, member })
-}
-
-/// True if no setting is lost in a [`Config`]. A member that starts from a `Config` always accepts volatile data.
-fn fits_config(options: &MemberOptions) -> bool {
-    let accepting = MemberOptions { allows_volatile_data: true, ..options.clone() };
-    accepting == MemberOptions::from(options.config.clone())
 }
