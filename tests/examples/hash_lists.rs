@@ -7,7 +7,7 @@ use std::process::ExitCode;
 
 use kvorum_proto::api::etcdserverpb as pb;
 use kvorum_random::Random;
-use kvorum_testkit::Endpoint;
+use kvorum_tests::Endpoint;
 use pb::request_op::Request;
 use tonic::Status;
 

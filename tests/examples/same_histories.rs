@@ -9,7 +9,7 @@ use std::process::ExitCode;
 
 use kvorum_proto::api::etcdserverpb as pb;
 use kvorum_proto::api::mvccpb::KeyValue;
-use kvorum_testkit::Endpoint;
+use kvorum_tests::Endpoint;
 use tonic::{Code, Status};
 
 /// Writes after the first comparison: revisions and versions must continue from where they were.

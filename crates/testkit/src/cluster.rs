@@ -4,24 +4,23 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::thread;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use kvorum_client::{Client, Config};
 use kvorum_disk::FaultyDisk;
 use kvorum_server::config::{Autopilot, ClusterState, InitialCluster};
-use kvorum_server::{Builder, PeerCuts, Server, StartError};
+use kvorum_server::{Builder, FatalError, PeerCuts, Server, StartError};
 use kvorum_witness::Memory;
 use tempfile::TempDir;
 use tonic::{Code, Status};
 
+use crate::calls;
 use crate::clock::LeapingClock;
 use crate::disk::DiskFaults;
-use crate::endpoint::Endpoint;
-use crate::link::Link;
 use crate::member::{LogTail, Member, Running, WitnessLink};
 use crate::ports::{Port, raise_open_files_limit};
-use crate::process::Process;
+use crate::rig::{MemberProcess, Rig};
 use crate::wait::eventually;
 
 /// Shorter than etcd's defaults, so that tests do not wait long for elections, but long enough for a machine under
@@ -34,24 +33,26 @@ const SECRET_FILE: &str = "secret";
 
 type Configure = Arc<dyn Fn(Builder) -> Builder + Send + Sync>;
 
+/// Creates the rig of a new member from its peer port.
+type NewRig = Box<dyn Fn(u16) -> Box<dyn Rig> + Send + Sync>;
+
 /// Settings of a test cluster. By default each member has real files in a temporary directory.
 #[must_use = "a builder does nothing before `start`"]
 pub struct ClusterBuilder {
     member_count: usize,
-    pub(crate) are_processes: bool,
-    has_faulty_disks: bool,
-    has_links: bool,
+    is_in_memory: bool,
     has_log_tails: bool,
     pub(crate) has_autopilot: bool,
     witness: Option<Arc<Memory>>,
     configure: Configure,
-    flags: Vec<String>,
+    new_rig: Option<NewRig>,
 }
 
 impl ClusterBuilder {
     /// Keeps all data in memory. It survives [`Cluster::kill`] and [`Cluster::restart`], and ends with the cluster.
-    pub fn in_memory(self) -> ClusterBuilder {
-        self.on_faulty_disks()
+    pub fn in_memory(mut self) -> ClusterBuilder {
+        self.is_in_memory = true;
+        self
     }
 
     /// If the test panics, prints the state of each member and its last log lines. Its log events then go nowhere else.
@@ -85,34 +86,6 @@ impl ClusterBuilder {
         self
     }
 
-    /// Runs each member as a process of the executable `kvorum`, so that it can be killed and paused.
-    #[doc(hidden)]
-    pub fn as_processes(mut self) -> ClusterBuilder {
-        self.are_processes = true;
-        self
-    }
-
-    /// Gives each member a simulated disk instead of real files. Only for members in the test's process.
-    #[doc(hidden)]
-    pub fn on_faulty_disks(mut self) -> ClusterBuilder {
-        self.has_faulty_disks = true;
-        self
-    }
-
-    /// Allows cutting the connections from a member's peers to it: see [`Cluster::cut`]. Members that are processes need
-    /// it for [`Cluster::partition`] too.
-    #[doc(hidden)]
-    pub fn with_links(mut self) -> ClusterBuilder {
-        self.has_links = true;
-        self
-    }
-
-    /// Changes nothing: each member in the test's process has a clock that the test can move.
-    #[doc(hidden)]
-    pub fn with_clocks(self) -> ClusterBuilder {
-        self
-    }
-
     /// Changes the settings of each member, at every start.
     pub fn configure(
         mut self,
@@ -122,10 +95,13 @@ impl ClusterBuilder {
         self
     }
 
-    /// Adds flags for members that are processes.
+    /// Gives each member a rig, which `new_rig` creates from the member's peer port.
     #[doc(hidden)]
-    pub fn flags<S: Into<String>>(mut self, flags: impl IntoIterator<Item = S>) -> ClusterBuilder {
-        self.flags.extend(flags.into_iter().map(Into::into));
+    pub fn rig(
+        mut self,
+        new_rig: impl Fn(u16) -> Box<dyn Rig> + Send + Sync + 'static,
+    ) -> ClusterBuilder {
+        self.new_rig = Some(Box::new(new_rig));
         self
     }
 
@@ -162,19 +138,18 @@ impl ClusterBuilder {
         Member {
             name: format!("m{number}"),
             clients: Port::reserve(),
-            link: self.has_links.then(|| Link::open(peers.number())),
+            rig: self.new_rig.as_ref().map(|new_rig| new_rig(peers.number())),
             peers,
             cuts: PeerCuts::default(),
             witness: self.witness.clone().map(WitnessLink::new),
             divided_from: BTreeSet::new(),
             dir: dir.join(format!("m{number}")),
-            disk: self.has_faulty_disks.then(FaultyDisk::new),
+            disk: self.is_in_memory.then(FaultyDisk::new),
             disk_faults: DiskFaults::default(),
             clock: LeapingClock::start(),
-            wall_time: Arc::default(),
             log_tail: LogTail::default(),
             id: OnceLock::new(),
-            endpoint: None,
+            channel: None,
             running: Running::No,
             is_paused: false,
             joins: None,
@@ -225,14 +200,12 @@ impl Cluster {
     pub fn of(member_count: usize) -> ClusterBuilder {
         ClusterBuilder {
             member_count,
-            are_processes: false,
-            has_faulty_disks: false,
-            has_links: false,
+            is_in_memory: false,
             has_log_tails: false,
             has_autopilot: false,
             witness: None,
             configure: Arc::new(|builder| builder),
-            flags: Vec::new(),
+            new_rig: None,
         }
     }
 
@@ -244,16 +217,17 @@ impl Cluster {
 
     /// Starts all members at the same time.
     async fn launch_all(&mut self) {
-        if self.description.are_processes {
-            for member in 0..self.len() {
-                self.launch(member).await;
+        let mut in_process = Vec::new();
+        for member in 0..self.len() {
+            match self.spawn(member) {
+                Some(process) => self.set_running(member, Running::Process(process)),
+                None => in_process.push(member),
             }
-            return;
         }
         // All listen before the first one looks for the others.
-        let builders = (0..self.len()).map(|member| self.builder(member)).collect::<Vec<_>>();
+        let builders = in_process.iter().map(|member| self.builder(*member)).collect::<Vec<_>>();
         let starts = join_all(builders.into_iter().map(Builder::start)).await;
-        for (member, started) in starts.into_iter().enumerate() {
+        for (member, started) in in_process.into_iter().zip(starts) {
             match started {
                 Ok(server) => self.set_running(member, Running::InProcess(Box::new(server))),
                 Err(error) => panic!("member {member} does not start: {error}"),
@@ -272,30 +246,27 @@ impl Cluster {
     /// Starts a dead member. If it runs in the test's process, returns the error that prevented the start.
     #[doc(hidden)]
     pub async fn try_launch(&mut self, member: usize) -> Result<(), StartError> {
-        if self.description.are_processes {
-            self.launch_with(member, &[]);
-            return Ok(());
-        }
         assert!(!self.is_running(member), "member {member} runs already");
-        let server = self.builder(member).start().await?;
-        self.set_running(member, Running::InProcess(Box::new(server)));
+        let running = match self.spawn(member) {
+            Some(process) => Running::Process(process),
+            None => Running::InProcess(Box::new(self.builder(member).start().await?)),
+        };
+        self.set_running(member, running);
         Ok(())
     }
 
-    /// Starts a dead member as a process, with these flags after its own. Does not wait until it is ready.
-    #[doc(hidden)]
-    pub fn launch_with(&mut self, member: usize, flags: &[&str]) {
-        assert!(!self.is_running(member), "member {member} runs already");
-        let arguments =
-            self.arguments(member).into_iter().chain(flags.iter().map(ToString::to_string));
-        let log = self.dir.path().join(format!("m{member}.log"));
-        self.set_running(member, Running::Process(Process::start(arguments, &log)));
+    /// Starts a member as a process, if its rig wants that.
+    fn spawn(&self, member: usize) -> Option<Box<dyn MemberProcess>> {
+        let rig = self.members[member].rig.as_ref()?;
+        rig.spawn(self.flags(member), &self.log_file(member))
     }
 
-    fn set_running(&mut self, member: usize, running: Running) {
+    /// Records that a member has been started.
+    #[doc(hidden)]
+    pub fn set_running(&mut self, member: usize, running: Running) {
         let member = &mut self.members[member];
         // Use a new connection: an old one would first have to notice that the dead member is gone.
-        member.endpoint = Some(Endpoint::new(&member.clients.url()));
+        member.channel = Some(calls::connect(&member.clients.url()));
         member.running = running;
         member.is_paused = false;
     }
@@ -308,10 +279,9 @@ impl Cluster {
 
     /// Waits until a running member serves linearizable reads, and the others know its client URL.
     pub async fn wait_ready(&self, member: usize) {
-        let endpoint = self.endpoint(member);
         eventually(&format!("member {member} to be ready"), async || {
             self.assert_alive(member).await;
-            let members = endpoint.member_list().await?;
+            let members = calls::members(self.members[member].channel()).await?;
             let own = members.iter().find(|found| found.name == self.members[member].name);
             let own = own.ok_or_else(|| Status::new(Code::Unavailable, "not published yet"))?;
             self.members[member].id.get_or_init(|| own.id);
@@ -325,13 +295,30 @@ impl Cluster {
         match std::mem::replace(&mut self.members[member].running, Running::No) {
             Running::No => panic!("member {member} is dead already"),
             Running::InProcess(server) => drop(server),
-            Running::Process(process) => process.kill(),
+            Running::Process(process) => drop(process),
         }
     }
 
     /// Shuts a member down in order, and waits until it has ended: a leader first hands the leadership over.
     pub async fn stop(&mut self, member: usize) {
         self.try_stop(member).await.expect("the member ends well");
+    }
+
+    /// Shuts a member down, and waits until it has ended. If it ran in the test's process, returns the error it ended
+    /// with.
+    #[doc(hidden)]
+    pub async fn try_stop(&mut self, member: usize) -> Result<(), FatalError> {
+        if self.members[member].is_paused {
+            self.resume(member);
+        }
+        match std::mem::replace(&mut self.members[member].running, Running::No) {
+            Running::No => panic!("member {member} is dead already"),
+            Running::InProcess(server) => server.stop().await,
+            Running::Process(mut process) => {
+                process.stop();
+                Ok(())
+            }
+        }
     }
 
     /// True if a member was started, and the test has not ended it since.
@@ -368,8 +355,21 @@ impl Cluster {
         }
     }
 
+    /// Returns the state of a member.
+    #[doc(hidden)]
+    pub fn member(&self, member: usize) -> &Member {
+        &self.members[member]
+    }
+
+    /// Returns the state of a member, to change it.
+    #[doc(hidden)]
+    pub fn member_mut(&mut self, member: usize) -> &mut Member {
+        &mut self.members[member]
+    }
+
     /// Panics if a member has ended by itself, instead of waiting for it in vain.
-    pub(crate) async fn assert_alive(&self, member: usize) {
+    #[doc(hidden)]
+    pub async fn assert_alive(&self, member: usize) {
         if let Running::InProcess(server) = &self.members[member].running {
             let ended = tokio::time::timeout(Duration::ZERO, server.wait()).await;
             assert!(ended.is_err(), "member {member} has exited: {ended:?}");
@@ -433,11 +433,11 @@ impl Cluster {
         };
         let builder = if member.is_observer { builder.observer() } else { builder };
         let clock = member.clock.clone();
-        let wall_time = member.wall_time.clone();
-        let builder = builder.wall_clock(move || {
-            wall_time.lock().ok().and_then(|time| *time).unwrap_or_else(SystemTime::now)
-        });
         let builder = (self.description.configure)(builder.clock(move || clock.now()));
+        let builder = match &member.rig {
+            Some(rig) => rig.configure(builder),
+            None => builder,
+        };
         let builder = builder.map_disk(|disk| member.disk_faults.of(disk));
         match self.description.has_log_tails {
             true => builder.logs_to(member.log_tail.subscriber()),
@@ -445,21 +445,20 @@ impl Cluster {
         }
     }
 
-    fn arguments(&self, number: usize) -> Vec<String> {
+    /// Returns the flags with which a member runs as a process.
+    #[doc(hidden)]
+    pub fn flags(&self, number: usize) -> Vec<String> {
         let member = &self.members[number];
         let clients = member.clients.url();
         let peers = member.peers.url();
-        let state = match self.initial_state(number) {
-            ClusterState::New => "new",
-            ClusterState::Existing => "existing",
-        };
+        let state = if member.joins.is_some() { "existing" } else { "new" };
         let pairs = [
             ("name", member.name.clone()),
             ("data-dir", member.dir.display().to_string()),
             ("listen-client-urls", clients.clone()),
             ("advertise-client-urls", clients),
             ("listen-peer-urls", peers),
-            ("initial-advertise-peer-urls", member.peers_find().url()),
+            ("initial-advertise-peer-urls", member.peer_url().as_str().to_owned()),
             ("initial-cluster", self.initial_cluster(number).to_string()),
             ("initial-cluster-state", state.to_owned()),
             ("initial-cluster-token", self.token()),
@@ -472,7 +471,13 @@ impl Cluster {
             self.secret_file().map(|path| format!("--autopilot-secret-file={}", path.display()));
         let autopilot = secret.into_iter().flat_map(|secret| ["--autopilot".to_owned(), secret]);
         let observer = member.is_observer.then(|| "--observer".to_owned());
-        own.chain(autopilot).chain(observer).chain(self.description.flags.iter().cloned()).collect()
+        own.chain(autopilot).chain(observer).collect()
+    }
+
+    /// Returns the file for the output of a member that is a process.
+    #[doc(hidden)]
+    pub fn log_file(&self, member: usize) -> PathBuf {
+        self.dir.path().join(format!("m{member}.log"))
     }
 
     fn secret_file(&self) -> Option<PathBuf> {

@@ -8,8 +8,6 @@ use std::time::Duration;
 
 use kvorum_disk::{Disk, DiskFile, wrap_files};
 
-use crate::gate::Gate;
-
 /// The faults of one member's disk. Clones are the same faults.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DiskFaults(Arc<Faults>);
@@ -19,8 +17,6 @@ struct Faults {
     /// Time that each sync takes in addition, in microseconds.
     sync_delay_micros: AtomicU64,
     fails_next_sync: AtomicBool,
-    /// While it is closed, nothing is in the kernel's cache, and reads wait.
-    read_gate: Arc<Gate>,
 }
 
 impl DiskFaults {
@@ -44,10 +40,6 @@ impl DiskFaults {
         self.0.fails_next_sync.store(true, Ordering::Relaxed);
     }
 
-    pub(crate) fn read_gate(&self) -> &Arc<Gate> {
-        &self.0.read_gate
-    }
-
     fn before_sync(&self, is_log: bool) -> io::Result<()> {
         let delay = Duration::from_micros(self.0.sync_delay_micros.load(Ordering::Relaxed));
         if !delay.is_zero() {
@@ -69,14 +61,10 @@ struct TestedFile {
 #[warn(clippy::missing_trait_methods, reason = "a default method would not reach the file")]
 impl DiskFile for TestedFile {
     fn read_at(&self, offset: u64, into: &mut [u8]) -> io::Result<usize> {
-        self.faults.read_gate().pass();
         self.file.read_at(offset, into)
     }
 
     fn read_cached_at(&self, offset: u64, into: &mut [u8]) -> io::Result<usize> {
-        if self.faults.read_gate().is_closed() {
-            return Err(io::ErrorKind::WouldBlock.into());
-        }
         self.file.read_cached_at(offset, into)
     }
 

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use kvorum_types::MemberId;
 
+use crate::calls;
 use crate::cluster::Cluster;
 use crate::member::Running;
 use crate::wait::eventually;
@@ -104,11 +105,9 @@ impl Cluster {
         for member in &self.members {
             let peers = member.divided_from.iter().map(|peer| self.member_id(*peer));
             // A member that is dead finds the cuts when it starts again.
-            if self.description.are_processes {
-                let link = member.link.as_ref().expect("processes are divided by links");
-                link.set_cut_callers(peers.collect());
-            } else {
-                member.cuts.set(peers.map(MemberId));
+            member.cuts.set(peers.clone().map(MemberId));
+            if let Some(rig) = &member.rig {
+                rig.partition(peers.collect());
             }
         }
     }
@@ -139,15 +138,12 @@ impl Cluster {
         }
         eventually("the leases that are over to end", async || {
             // The leader has the deadlines. It takes a moment until it trusts its clock again.
-            let endpoint = self.endpoint(self.wait_leader().await);
-            for lease in endpoint.leases().await.map_err(|status| status.to_string())? {
-                let left =
-                    endpoint.time_to_live(lease).await.map_err(|status| status.to_string())?;
-                if left.ttl == 0 {
-                    return Err(format!("lease {lease:x} has no time left"));
-                }
+            let leader = &self.members[self.wait_leader().await];
+            match calls::expired_lease(leader.channel()).await {
+                Ok(None) => Ok(()),
+                Ok(Some(lease)) => Err(format!("lease {lease:x} has no time left")),
+                Err(status) => Err(status.to_string()),
             }
-            Ok(())
         })
         .await;
     }

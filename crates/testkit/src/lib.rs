@@ -66,27 +66,17 @@
 //! - Tests may run in parallel, in one process or in several: each cluster has ports of its own for as long as it lives.
 //! - Nothing of a cluster is left when it is dropped.
 //! - Every function here panics when it cannot do its job, as tests do. Waits end after a minute.
-//!
-//! Items that this page does not show are for kvorum's own tests, and may change at any time.
 
-#[doc(hidden)]
-pub mod accomplice;
+mod calls;
 mod clock;
 mod cluster;
 mod disk;
-mod endpoint;
 mod faults;
-mod gate;
-mod internals;
-mod link;
 mod member;
 mod membership;
 mod ports;
-mod process;
 mod progress;
-mod register;
-mod seed;
-mod streams;
+mod rig;
 mod wait;
 #[cfg(all(test, not(feature = "gateway")))]
 mod without_features;
@@ -99,27 +89,14 @@ pub use kvorum_client as client;
 /// The server library, whose [`Builder`](kvorum_server::Builder) sets up the members.
 pub use kvorum_server as server;
 
+/// The parts on which kvorum's own tests build, in the package `kvorum-tests`. They and the hidden methods of [`Cluster`] and
+/// [`ClusterBuilder`] reach the kit's private state, and may change at any time.
 #[doc(hidden)]
-pub use accomplice::Accomplice;
-#[doc(hidden)]
-pub use clock::LeapingClock;
-#[doc(hidden)]
-pub use endpoint::Endpoint;
-#[doc(hidden)]
-pub use gate::{Closed, Gate};
-#[doc(hidden)]
-pub use ports::Port;
-#[doc(hidden)]
-pub use process::Process;
-#[doc(hidden)]
-pub use process::executable;
-#[doc(hidden)]
-pub use register::{Registers, Report};
-#[doc(hidden)]
-pub use seed::{named_seed, say_seed, seed};
-#[doc(hidden)]
-pub use streams::KeepingAlive;
-#[doc(hidden)]
-pub use streams::Watching;
-#[doc(hidden)]
-pub use wait::WAIT_MAX;
+pub mod hooks {
+    pub use crate::calls::{bounded, connect, retried};
+    pub use crate::clock::LeapingClock;
+    pub use crate::member::{Member, Running};
+    pub use crate::ports::Port;
+    pub use crate::rig::{MemberProcess, Rig};
+    pub use crate::wait::WAIT_MAX;
+}

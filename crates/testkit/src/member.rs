@@ -5,12 +5,12 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
-use std::time::SystemTime;
 
 use kvorum_disk::FaultyDisk;
 use kvorum_server::config::{InitialCluster, ServerUrl};
 use kvorum_server::{PeerCuts, Server};
 use kvorum_witness::{Call, Memory, PendingAnswer, Store, StoreError};
+use tonic::transport::Channel;
 use tracing::Dispatch;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::filter::Targets;
@@ -19,20 +19,20 @@ use tracing_subscriber::{Layer, fmt, registry};
 
 use crate::clock::LeapingClock;
 use crate::disk::DiskFaults;
-use crate::endpoint::Endpoint;
-use crate::link::Link;
 use crate::ports::Port;
-use crate::process::Process;
+use crate::rig::{MemberProcess, Rig};
 
 /// The number of lines that a [`LogTail`] retains.
 const LOG_LINES_MAX: usize = 40;
 
-pub(crate) struct Member {
+/// One member of a test cluster.
+pub struct Member {
     pub(crate) name: String,
     pub(crate) clients: Port,
-    pub(crate) peers: Port,
-    /// Proxy through which peers reach the member, if the cluster has links.
-    pub(crate) link: Option<Link>,
+    /// The port on which it listens for peers.
+    pub peers: Port,
+    /// `None` outside of kvorum's own tests.
+    pub rig: Option<Box<dyn Rig>>,
     /// The peers that a member in the test's process is cut off from.
     pub(crate) cuts: PeerCuts,
     pub(crate) witness: Option<Arc<WitnessLink>>,
@@ -40,38 +40,45 @@ pub(crate) struct Member {
     pub(crate) divided_from: BTreeSet<usize>,
     pub(crate) dir: PathBuf,
     /// `None`: the member has real files.
-    pub(crate) disk: Option<FaultyDisk>,
+    pub disk: Option<FaultyDisk>,
     pub(crate) disk_faults: DiskFaults,
-    pub(crate) clock: LeapingClock,
-    /// The time at which its wall clock stands. `None`: it is the machine's.
-    pub(crate) wall_time: Arc<Mutex<Option<SystemTime>>>,
+    /// Its clock, which continues across restarts.
+    pub clock: LeapingClock,
     pub(crate) log_tail: LogTail,
     /// The member's id, once the cluster has reported it.
     pub(crate) id: OnceLock<u64>,
-    pub(crate) endpoint: Option<Endpoint>,
-    pub(crate) running: Running,
+    /// The connection to its client port. `None` before its first start.
+    pub(crate) channel: Option<Channel>,
+    /// Its current run.
+    pub running: Running,
     pub(crate) is_paused: bool,
     /// The member list at the time this member was added, including itself; `None` for an initial member.
     pub(crate) joins: Option<InitialCluster>,
-    pub(crate) is_removed: bool,
+    /// True once it was removed from the cluster.
+    pub is_removed: bool,
     pub(crate) is_observer: bool,
 }
 
-pub(crate) enum Running {
+/// The place where a member runs.
+pub enum Running {
+    /// Nowhere: it is dead.
     No,
+    /// In the test's process.
     InProcess(Box<Server>),
-    Process(Process),
+    /// As a process of its own.
+    Process(Box<dyn MemberProcess>),
 }
 
 impl Member {
-    /// Returns the port at which peers reach the member.
-    pub(crate) fn peers_find(&self) -> &Port {
-        self.link.as_ref().map_or(&self.peers, Link::port)
+    /// Returns the connection to the member's client port.
+    pub fn channel(&self) -> Channel {
+        self.channel.clone().expect("the member has been started")
     }
 
     /// Returns the URL at which peers reach the member.
-    pub(crate) fn peer_url(&self) -> ServerUrl {
-        ServerUrl::http("127.0.0.1", self.peers_find().number())
+    pub fn peer_url(&self) -> ServerUrl {
+        let proxy_port = self.rig.as_ref().and_then(|rig| rig.proxy_port());
+        ServerUrl::http("127.0.0.1", proxy_port.unwrap_or(self.peers.number()))
     }
 
     /// Returns the member's entry for a list of initial members.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use kvorum_types::MemberId;
 use tokio::time::timeout;
 
+use crate::calls;
 use crate::cluster::Cluster;
 use crate::member::{Member, Running};
 use crate::wait::{WAIT_MAX, eventually};
@@ -89,10 +90,7 @@ impl Cluster {
                 Ok(Ok(())) => "it was stopped".to_owned(),
                 Err(_) => panic!("waited {} s for member {member} to end", WAIT_MAX.as_secs()),
             },
-            Running::Process(mut process) => {
-                process.wait(WAIT_MAX);
-                process.last_log_lines()
-            }
+            Running::Process(mut process) => process.wait_stopped(),
         }
     }
 
@@ -116,8 +114,8 @@ impl Cluster {
                     }
                 }
                 Running::Process(_) => {
-                    let endpoint = self.endpoint(number);
-                    if let Ok(Ok(status)) = timeout(ANSWER_TIME_MAX, endpoint.status()).await {
+                    let status = calls::status(member.channel());
+                    if let Ok(Ok(status)) = timeout(ANSWER_TIME_MAX, status).await {
                         let leader = status.leader;
                         let applied_index = status.raft_applied_index;
                         known.push(Progress { member: number, leader, applied_index });

@@ -10,7 +10,7 @@ pub const WAIT_MAX: Duration = Duration::from_secs(60);
 /// Interval between two checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Repeats `look` until it succeeds, and returns its result. Panics after [`WAIT_MAX`] with `what` and the last error.
+/// Repeats `look` until it succeeds, and returns its result. Panics after a minute with `what` and the last error.
 ///
 /// ```no_run
 /// # async fn example() {

@@ -3,6 +3,7 @@
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use kvorum_testkit::client::txn::put;
 use kvorum_testkit::server::config::AutoCompaction;
 use kvorum_testkit::{Cluster, eventually};
 
@@ -59,8 +60,8 @@ async fn a_paused_leader_is_replaced_and_answers_when_it_continues() {
     let new = cluster.wait_leader().await;
     assert_ne!(new, old);
     cluster.client_of(new).put("a", "1").await.unwrap();
-    let endpoint = cluster.endpoint(old);
-    let asked = tokio::time::timeout(Duration::from_millis(100), endpoint.status()).await;
+    let client = cluster.client_of(old);
+    let asked = tokio::time::timeout(Duration::from_millis(100), client.status()).await;
     assert!(asked.is_err(), "a paused member answers nobody");
     cluster.resume(old);
     cluster.wait_synced().await;
@@ -109,16 +110,16 @@ async fn a_failed_sync_stops_one_member_and_neither_the_others_nor_the_test() {
 #[tokio::test]
 async fn time_that_passes_at_once_ends_leases() {
     let cluster = cluster(3).await;
-    let endpoint = cluster.endpoint(0);
-    let short = endpoint.grant(0, 60).await.unwrap().id;
-    let long = endpoint.grant(0, 6000).await.unwrap().id;
-    endpoint.put_leased("short", "1", short).await.unwrap();
-    endpoint.put_leased("long", "1", long).await.unwrap();
+    let client = cluster.client_of(0);
+    let short = client.lease_grant(60, 0).await.unwrap().id;
+    let long = client.lease_grant(6000, 0).await.unwrap().id;
+    client.put_with(put("short", "1").lease(short).into()).await.unwrap();
+    client.put_with(put("long", "1").lease(long).into()).await.unwrap();
     cluster.advance(Duration::from_secs(30)).await;
-    assert!(endpoint.get("short").await.unwrap().is_some());
+    assert!(client.get("short").await.unwrap().is_some());
     cluster.advance(Duration::from_secs(31)).await;
-    assert_eq!(endpoint.get("short").await.unwrap(), None);
-    assert!(endpoint.get("long").await.unwrap().is_some());
+    assert_eq!(client.get("short").await.unwrap(), None);
+    assert!(client.get("long").await.unwrap().is_some());
 }
 
 #[tokio::test]
@@ -129,17 +130,16 @@ async fn time_that_passes_at_once_compacts_old_history() {
         .configure(|builder| builder.auto_compaction(AutoCompaction::Periodic(HOUR)))
         .start()
         .await;
-    let endpoint = cluster.endpoint(0);
+    let client = cluster.client_of(0);
     for value in ["1", "2", "3"] {
-        endpoint.put("a", value).await.unwrap();
+        client.put("a", value).await.unwrap();
     }
     cluster.advance(HOUR * 11 / 10 + Duration::from_secs(1)).await;
-    eventually("the compaction", async || match endpoint.hash_kv(0).await {
-        Ok(hash) if hash.compact_revision > 0 => Ok(()),
-        answer => Err(answer),
+    eventually("the compaction", async || {
+        cluster.server(0).compact_revision().ok_or("there is none")
     })
     .await;
-    assert_eq!(endpoint.get("a").await.unwrap().as_deref(), Some("3"));
+    assert_eq!(client.get("a").await.unwrap().unwrap().value, "3");
 }
 
 #[tokio::test]

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use kvorum_client::{Client, Config, Credentials};
-use kvorum_testkit::Endpoint;
+use kvorum_tests::Endpoint;
 
 use crate::Kvorumctl;
 use crate::clusters::{save_folders, stop, write_answers, write_round};

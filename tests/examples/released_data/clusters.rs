@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use kvorum_testkit::{Endpoint, eventually, executable};
+use kvorum_tests::{Endpoint, eventually, executable};
 use tempfile::TempDir;
 
 use crate::sockets::{

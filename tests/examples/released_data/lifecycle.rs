@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use kvorum_testkit::eventually;
+use kvorum_tests::eventually;
 use tempfile::TempDir;
 
 use crate::clusters::{save_folders, stop, write_round, write_timeline};

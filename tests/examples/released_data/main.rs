@@ -20,7 +20,7 @@ use kvorum_client::admin::{SetRequest, Settings};
 use kvorum_client::{Client, Config};
 use kvorum_disk::{Disk, RealDisk};
 use kvorum_proto::api::etcdserverpb as pb;
-use kvorum_testkit::{Cluster, Endpoint, eventually, executable};
+use kvorum_tests::{Cluster, Endpoint, eventually, executable};
 use pb::alarm_request::AlarmAction;
 use pb::downgrade_request::DowngradeAction;
 use pb::request_op::Request;

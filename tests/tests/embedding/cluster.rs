@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use kvorum_disk::{FaultyDisk, OpKind};
 use kvorum_server::{Cluster, ClusterError};
-use kvorum_testkit::{Endpoint, eventually};
+use kvorum_tests::{Endpoint, eventually};
 
 fn endpoints(cluster: &Cluster) -> Vec<Endpoint> {
     cluster.endpoints().iter().map(|url| Endpoint::new(url)).collect()

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use kvorum_server::Cluster;
-use kvorum_testkit::{Endpoint, eventually};
+use kvorum_tests::{Endpoint, eventually};
 use tracing::subscriber::NoSubscriber;
 
 /// Takes the log lines of one member.
@@ -55,10 +55,10 @@ async fn each_member_has_metrics_and_a_log_of_its_own() {
 }
 
 /// A cluster of three whose members write their log to the same lines.
-async fn logged_cluster() -> (kvorum_testkit::Cluster, Lines) {
+async fn logged_cluster() -> (kvorum_tests::Cluster, Lines) {
     let lines = Lines::default();
     let given = lines.clone();
-    let builder = kvorum_testkit::Cluster::of(3).in_memory().configure(move |member| {
+    let builder = kvorum_tests::Cluster::of(3).in_memory().configure(move |member| {
         let lines = given.clone();
         let log = tracing_subscriber::fmt().with_ansi(false).with_writer(move || lines.clone());
         // A member counts as unresponsive after five election timeouts.

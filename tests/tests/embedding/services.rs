@@ -6,7 +6,7 @@ use std::task::{Context, Poll};
 use futures_util::stream::{self, BoxStream, StreamExt};
 use http::uri::PathAndQuery;
 use kvorum_server::Server;
-use kvorum_testkit::Endpoint;
+use kvorum_tests::Endpoint;
 use tonic::body::Body;
 use tonic::codegen::{BoxFuture, Service};
 use tonic::server::{NamedService, ServerStreamingService, UnaryService};

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use kvorum_machine::cluster_version::CLUSTER_VERSION_MAX;
 use kvorum_server::{Cluster, Server};
-use kvorum_testkit::Endpoint;
+use kvorum_tests::Endpoint;
 
 #[tokio::test]
 async fn revisions_follow_writes_and_compactions() {

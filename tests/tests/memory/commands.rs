@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use kvorum_testkit::{Cluster, executable};
+use kvorum_tests::{Cluster, executable};
 use serde_json::Value;
 
 /// The output of a command, and its exit code.
@@ -23,7 +23,7 @@ async fn answer(cluster: &Cluster, words: &[&str]) -> Value {
     serde_json::from_str(&said).unwrap_or_else(|error| panic!("{words:?}: {error}: {said}"))
 }
 
-fn member() -> kvorum_testkit::ClusterBuilder {
+fn member() -> kvorum_tests::ClusterBuilder {
     Cluster::of(1).as_processes()
 }
 

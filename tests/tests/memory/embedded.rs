@@ -1,7 +1,7 @@
 //! A member embedded in another program, which has its own allocator.
 
 use kvorum_client::Error;
-use kvorum_testkit::Cluster;
+use kvorum_tests::Cluster;
 use tonic::Code;
 
 use crate::client_of;

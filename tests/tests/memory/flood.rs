@@ -9,7 +9,7 @@ use kvorum_client::Client;
 use kvorum_client::admin::{SetRequest, Settings};
 use kvorum_client::api::etcdserverpb::{PutRequest, RangeRequest};
 use kvorum_proto::api::v3electionpb::LeaderRequest;
-use kvorum_testkit::{Cluster, Endpoint, eventually};
+use kvorum_tests::{Cluster, Endpoint, eventually};
 use tonic::{Code, Status};
 
 use crate::hostile::LONG_REQUEST_TIMEOUT;

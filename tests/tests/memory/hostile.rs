@@ -11,7 +11,7 @@ use kvorum_client::api::etcdserverpb::{
     PutRequest,
 };
 use kvorum_random::Random;
-use kvorum_testkit::{Cluster, Endpoint, eventually, seed};
+use kvorum_tests::{Cluster, Endpoint, eventually, seed};
 use tokio::time::sleep;
 use tonic::Request;
 use tonic::transport::Channel;

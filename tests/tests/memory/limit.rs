@@ -7,7 +7,7 @@ use kvorum_client::admin::{SetRequest, Settings};
 use kvorum_client::api::etcdserverpb::range_request::SortTarget;
 use kvorum_client::api::etcdserverpb::request_op::Request;
 use kvorum_client::api::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest};
-use kvorum_testkit::{Cluster, Endpoint, eventually};
+use kvorum_tests::{Cluster, Endpoint, eventually};
 use tonic::Status;
 
 use crate::loads::then;

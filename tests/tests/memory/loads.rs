@@ -8,7 +8,7 @@ use kvorum_client::api::etcdserverpb::{
 };
 use kvorum_proto::api::v3electionpb::LeaderRequest;
 use kvorum_proto::api::v3lockpb::LockRequest;
-use kvorum_testkit::Endpoint;
+use kvorum_tests::Endpoint;
 use prost::Message;
 
 use crate::raw::RawCall;

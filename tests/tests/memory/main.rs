@@ -13,7 +13,7 @@ mod shares;
 mod small;
 
 use kvorum_client::{Client, Config};
-use kvorum_testkit::Cluster;
+use kvorum_tests::Cluster;
 
 const MIB: u64 = 1 << 20;
 

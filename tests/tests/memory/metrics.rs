@@ -1,7 +1,7 @@
 //! Memory stats on the metrics page.
 
 use kvorum_client::admin::{SetRequest, Settings};
-use kvorum_testkit::{Cluster, Endpoint, eventually};
+use kvorum_tests::{Cluster, Endpoint, eventually};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use kvorum_client::Error;
 use kvorum_client::admin::{PolicyResponse, SetRequest, Settings};
-use kvorum_testkit::{Cluster, eventually};
+use kvorum_tests::{Cluster, eventually};
 use tonic::Code;
 
 use crate::{client_of, variable};

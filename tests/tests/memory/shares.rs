@@ -4,7 +4,7 @@ use kvorum_client::api::etcdserverpb::request_op::Request;
 use kvorum_client::api::etcdserverpb::response_op::Response;
 use kvorum_client::api::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest};
 use kvorum_proto::api::v3electionpb::LeaderRequest;
-use kvorum_testkit::{Cluster, eventually};
+use kvorum_tests::{Cluster, eventually};
 
 use crate::hostile::{LIMIT_BYTES, enable_auth, limited_member, put};
 use crate::loads::{

@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use kvorum_testkit::Cluster;
+use kvorum_tests::Cluster;
 
 use crate::{MIB, client_of};
 

@@ -249,10 +249,14 @@ const PACKAGES: &[Package] = &[
     },
     Package {
         folder: "crates/testkit",
-        workspace: &["client", "disk", "machine", "proto", "random", "server", "types", "witness"],
+        workspace: &["client", "disk", "proto", "server", "types", "witness"],
         layers: &[CORE, RUNTIME, PROTOBUF, TESTING, &["rustix"]],
     },
-    Package { folder: "tests", workspace: &["client"], layers: &[TESTING, PROTOBUF_GENERATOR] },
+    Package {
+        folder: "tests",
+        workspace: &["client", "disk", "proto", "random", "testkit"],
+        layers: &[RUNTIME, PROTOBUF, TESTING, PROTOBUF_GENERATOR, &["rustix"]],
+    },
     Package {
         folder: "tests/fuzz",
         workspace: &[

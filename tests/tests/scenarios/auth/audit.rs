@@ -11,7 +11,7 @@ use kvorum_proto::api::v3electionpb::{CampaignRequest, ProclaimRequest, ResignRe
 use kvorum_proto::api::v3lockpb::{LockRequest, UnlockRequest};
 use kvorum_server::Builder;
 use kvorum_server::config::{AuditOptions, RequestKind};
-use kvorum_testkit::{Cluster, Endpoint, Port, Process, eventually, executable};
+use kvorum_tests::{Cluster, Endpoint, Port, Process, eventually, executable};
 use pb::lease_client::LeaseClient;
 use pb::maintenance_client::MaintenanceClient;
 use pb::request_op::Request;

@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::{Buf, BufMut, Bytes};
 use kvorum_client::{Access, Permission};
 use kvorum_proto::api::authpb::permission::Type;
-use kvorum_testkit::{Cluster, eventually};
+use kvorum_tests::{Cluster, eventually};
 use kvorum_tls::{KeyPair, Purpose};
 use prost::encoding::{bytes as bytes_field, uint64};
 use serde_json::{Value, json};

@@ -5,7 +5,7 @@ use kvorum_proto::api::etcdserverpb as pb;
 use kvorum_proto::api::etcdserverpb::auth_client::AuthClient;
 use kvorum_server::Builder;
 use kvorum_server::config::AuthOptions;
-use kvorum_testkit::{Cluster, ClusterBuilder, Endpoint};
+use kvorum_tests::{Cluster, ClusterBuilder, Endpoint};
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 

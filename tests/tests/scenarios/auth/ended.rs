@@ -5,7 +5,7 @@ use futures_util::FutureExt;
 use futures_util::future::join_all;
 use kvorum_client::Privilege;
 use kvorum_proto::api::etcdserverpb as pb;
-use kvorum_testkit::{Cluster, eventually};
+use kvorum_tests::{Cluster, eventually};
 
 use super::client::User;
 use super::methods::{self, Method, put_leased_key, rust_client};

@@ -9,7 +9,7 @@ use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
 use kvorum_client::{Client, EtcdError, WatchOptions};
 use kvorum_proto::api::etcdserverpb as pb;
-use kvorum_testkit::{Cluster, eventually};
+use kvorum_tests::{Cluster, eventually};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tonic::Code;

@@ -9,7 +9,7 @@ use kvorum_proto::api::etcdserverpb as pb;
 use kvorum_proto::{ADMIN_FILE_DESCRIPTOR_SET, FILE_DESCRIPTOR_SET};
 use kvorum_server::Builder;
 use kvorum_server::config::AuditOptions;
-use kvorum_testkit::{Cluster, eventually};
+use kvorum_tests::{Cluster, eventually};
 use prost::Message;
 use tonic::Status;
 use tonic::client::Grpc;

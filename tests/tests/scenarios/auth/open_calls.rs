@@ -10,7 +10,7 @@ use kvorum_proto::api::v3electionpb::election_client::ElectionClient;
 use kvorum_proto::api::v3electionpb::{CampaignRequest, LeaderRequest};
 use kvorum_proto::api::v3lockpb::lock_client::LockClient;
 use kvorum_proto::api::v3lockpb::{LockRequest, UnlockRequest};
-use kvorum_testkit::{Cluster, KeepingAlive, eventually};
+use kvorum_tests::{Cluster, KeepingAlive, eventually};
 use tempfile::NamedTempFile;
 use tokio::task::JoinHandle;
 use tonic::Status;

@@ -4,7 +4,7 @@ use std::fs;
 use std::time::Duration;
 
 use kvorum_proto::api::etcdserverpb as pb;
-use kvorum_testkit::{Cluster, Endpoint, eventually};
+use kvorum_tests::{Cluster, Endpoint, eventually};
 
 use super::client::{User, enable, members};
 use crate::cluster::autopilot::wait_for_page;

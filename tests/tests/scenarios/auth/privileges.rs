@@ -6,7 +6,7 @@ use kvorum_proto::admin::view_response::State;
 use kvorum_proto::admin::{self, MeasureRequest};
 use kvorum_proto::api::etcdserverpb as pb;
 use kvorum_proto::peer::ClusterView;
-use kvorum_testkit::eventually;
+use kvorum_tests::eventually;
 use prost::Message;
 
 use super::client::{User, denied, enable, members};

@@ -1,6 +1,6 @@
 //! `--root-password-file`: a cluster that is never open, and a password that is changed or lost.
 
-use kvorum_testkit::{Cluster, eventually};
+use kvorum_tests::{Cluster, eventually};
 use tonic::Code;
 
 use crate::cluster::autopilot::wait_for_readyz;

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use kvorum_proto::api::etcdserverpb as pb;
-use kvorum_testkit::eventually;
+use kvorum_tests::eventually;
 use tonic::Code;
 
 use super::client::{enable, members, refused};
@@ -28,7 +28,7 @@ async fn a_token_is_valid_at_members_that_restarted_or_joined_after_it_was_made(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn simple_tokens_begin_and_end_at_every_member_whatever_its_wall_clock_shows() {
-    let mut cluster = members(3).with_clocks().start().await;
+    let mut cluster = members(3).start().await;
     let hour = Duration::from_secs(60 * 60);
     let root = enable(&cluster).await;
     let earlier = root.sign_in("ada").await.unwrap();

@@ -6,7 +6,7 @@ use kvorum_proto::api::etcdserverpb as pb;
 use kvorum_proto::api::etcdserverpb::watch_request::RequestUnion;
 use kvorum_server::Builder;
 use kvorum_server::config::{AuthOptions, JwtOptions, TokenOptions};
-use kvorum_testkit::Cluster;
+use kvorum_tests::Cluster;
 use tokio::sync::mpsc;
 use tonic::{Code, Status, Streaming};
 

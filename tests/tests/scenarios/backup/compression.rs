@@ -1,6 +1,6 @@
 //! Compression of snapshots and entries between members.
 
-use kvorum_testkit::{Cluster, eventually, say_seed, seed};
+use kvorum_tests::{Cluster, eventually, say_seed, seed};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 

@@ -12,7 +12,7 @@ use kvorum_machine::{BackupCheck, BackupFile, Bootstrap, Checkpoints, MemberSeed
 use kvorum_proto::api::etcdserverpb as pb;
 use kvorum_server::config::CorruptionChecks;
 use kvorum_server::{Builder, CorruptionStats};
-use kvorum_testkit::{Cluster, Endpoint, eventually, executable};
+use kvorum_tests::{Cluster, Endpoint, eventually, executable};
 use tempfile::TempDir;
 use tokio::task::JoinSet;
 use tonic::Code;

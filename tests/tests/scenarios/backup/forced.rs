@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use kvorum_proto::api::etcdserverpb::MemberListRequest;
 use kvorum_server::config::MembershipPolicy;
-use kvorum_testkit::{Cluster, ClusterBuilder, eventually};
+use kvorum_tests::{Cluster, ClusterBuilder, eventually};
 use tokio::task::JoinHandle;
 
 /// A cluster whose members start with `--force-new-cluster` while the flag is set.

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use kvorum_random::Random;
-use kvorum_testkit::{Cluster, Endpoint, executable, seed};
+use kvorum_tests::{Cluster, Endpoint, executable, seed};
 use tempfile::TempDir;
 
 use crate::backup::saved::{all, restore, restore_member, snapshot_tool, start};

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use kvorum_testkit::{Cluster, Endpoint};
+use kvorum_tests::{Cluster, Endpoint};
 
 use super::location::Folder;
 use super::saved::{all, restore, start};

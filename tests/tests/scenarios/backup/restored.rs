@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kvorum_proto::api::etcdserverpb as pb;
 use kvorum_random::Random;
-use kvorum_testkit::{Cluster, Registers, eventually, seed};
+use kvorum_tests::{Cluster, Registers, eventually, seed};
 use tempfile::TempDir;
 
 use crate::backup::saved::{all, restore, restore_member, save, snapshot_tool, start, write};
@@ -103,7 +103,7 @@ async fn leases_in_a_backup_still_end() {
     endpoint.put("kept", "x").await.unwrap();
     let path = write(dir.path(), &save(&endpoint).await.bytes);
 
-    let mut restored = Cluster::of(3).with_clocks().prepare();
+    let mut restored = Cluster::of(3).prepare();
     restore(&restored, &path, &[]);
     start(&mut restored).await;
     let endpoint = restored.endpoint(0);

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use kvorum_proto::api::etcdserverpb as pb;
-use kvorum_testkit::{Cluster, Endpoint};
+use kvorum_tests::{Cluster, Endpoint};
 use tonic::{Request, Status, Streaming};
 
 /// A completely streamed backup.

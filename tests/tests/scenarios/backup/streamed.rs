@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use kvorum_disk::{Disk, OpenMode};
 use kvorum_proto::api::etcdserverpb as pb;
-use kvorum_testkit::{Cluster, Endpoint, eventually};
+use kvorum_tests::{Cluster, Endpoint, eventually};
 use tonic::{Code, Status, Streaming};
 
 use crate::backup::saved::{read_whole, save, snapshot_tool, stream, stream_for_etcd, write};

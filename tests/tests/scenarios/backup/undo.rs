@@ -7,7 +7,7 @@ use std::process::{Command, Output, Stdio};
 use std::time::{Duration, UNIX_EPOCH};
 
 use kvorum_client::prefix_request;
-use kvorum_testkit::{Cluster, Endpoint, executable};
+use kvorum_tests::{Cluster, Endpoint, executable};
 
 use super::location::Folder;
 use super::saved::{restore, save, write};

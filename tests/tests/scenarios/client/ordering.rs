@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kvorum_client::api::etcdserverpb::RangeRequest;
 use kvorum_client::{Client, Error};
-use kvorum_testkit::{Cluster, Endpoint, eventually};
+use kvorum_tests::{Cluster, Endpoint, eventually};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_lags_behind_is_passed_over() {

@@ -4,10 +4,10 @@ use std::ffi::{OsStr, OsString};
 use std::process::{Child, Command, Stdio};
 
 use kvorum_client::Client;
-use kvorum_testkit::{Cluster, Port};
+use kvorum_tests::{Cluster, Port};
 use tempfile::TempDir;
 
-pub use kvorum_testkit::eventually;
+pub use kvorum_tests::eventually;
 
 /// A cluster of one member, which stops when this is dropped.
 pub struct Server {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kvorum_disk::OpKind;
-use kvorum_testkit::{Cluster, Endpoint, eventually};
+use kvorum_tests::{Cluster, Endpoint, eventually};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 

@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use kvorum_proto::api::etcdserverpb::Member;
-use kvorum_testkit::{Cluster, ClusterBuilder, eventually};
+use kvorum_tests::{Cluster, ClusterBuilder, eventually};
 
 use crate::deployments::node;
 

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use kvorum_testkit::{Cluster, WAIT_MAX, eventually};
+use kvorum_tests::{Cluster, WAIT_MAX, eventually};
 
 use super::autopilot::{wait_for_page, wait_for_readyz};
 

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use kvorum_disk::RealDisk;
-use kvorum_testkit::{Cluster, WAIT_MAX, eventually};
+use kvorum_tests::{Cluster, WAIT_MAX, eventually};
 
 use super::autopilot::wait_for_page;
 use super::bootstraps::{assert_has_key, remove, running_id, wait_for_vote};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kvorum_proto::api::etcdserverpb::{HashKvRequest, HashRequest, SnapshotRequest};
-use kvorum_testkit::{Cluster, Endpoint, eventually};
+use kvorum_tests::{Cluster, Endpoint, eventually};
 
 use super::recovery_reads::may_be_stale;
 use crate::first_light::api::{CompareResult, TargetUnion, compare, whether};

@@ -4,7 +4,7 @@ use kvorum_proto::api::etcdserverpb::{
     MemberAddRequest, MemberAddResponse, MemberListRequest, MemberUpdateRequest,
 };
 use kvorum_server::config::MembershipPolicy;
-use kvorum_testkit::{Cluster, Endpoint, eventually};
+use kvorum_tests::{Cluster, Endpoint, eventually};
 use tonic::{Code, Response, Status};
 
 const NOT_FOUND: (Code, &str) = (Code::NotFound, "etcdserver: member not found");

@@ -4,7 +4,7 @@
 use std::time::Instant;
 
 use kvorum_random::Random;
-use kvorum_testkit::{Cluster, Registers, Report, seed};
+use kvorum_tests::{Cluster, Registers, Report, seed};
 
 /// The default number of growth rounds and of replaced members; `KVORUM_TEST_MEMBER_ROUNDS` and
 /// `KVORUM_TEST_MEMBER_REPLACEMENTS` set others.

@@ -1,7 +1,7 @@
 //! HashKV at the revisions of compactions.
 
 use kvorum_proto::api::etcdserverpb as pb;
-use kvorum_testkit::{Cluster, Endpoint, eventually};
+use kvorum_tests::{Cluster, Endpoint, eventually};
 
 /// The revision of the deletion that `write` ends with.
 async fn write(endpoint: &Endpoint) -> i64 {

@@ -1,7 +1,7 @@
 //! The errors for a member that cannot join.
 
 use kvorum_server::StartError;
-use kvorum_testkit::{Cluster, eventually};
+use kvorum_tests::{Cluster, eventually};
 
 async fn refusal(cluster: &mut Cluster, member: usize) -> String {
     match cluster.try_launch(member).await {

@@ -1,6 +1,6 @@
 //! Transfers of the leadership.
 
-use kvorum_testkit::{Cluster, Registers, eventually, seed};
+use kvorum_tests::{Cluster, Registers, eventually, seed};
 use tonic::Status;
 
 use crate::operators::run;

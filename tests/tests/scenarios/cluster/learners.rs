@@ -5,7 +5,7 @@ use kvorum_proto::api::etcdserverpb::{
 };
 use kvorum_proto::api::v3electionpb::LeaderRequest;
 use kvorum_server::config::MembershipPolicy;
-use kvorum_testkit::{Cluster, Endpoint, eventually};
+use kvorum_tests::{Cluster, Endpoint, eventually};
 use tonic::{Code, Status};
 
 fn assert_not_supported<T: std::fmt::Debug>(what: &str, answered: Result<T, Status>) {

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use kvorum_testkit::{Cluster, eventually};
+use kvorum_tests::{Cluster, eventually};
 use serde_json::{Value, json};
 
 use super::autopilot::{wait_for_page, wait_for_readyz};

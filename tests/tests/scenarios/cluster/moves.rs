@@ -1,6 +1,6 @@
 //! Members that change their peer URLs.
 
-use kvorum_testkit::{Cluster, Registers, seed};
+use kvorum_tests::{Cluster, Registers, seed};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_moves_is_found_without_a_restart_of_the_others() {

@@ -1,7 +1,7 @@
 //! Observers: members that never vote, and serve all requests.
 
 use kvorum_proto::api::etcdserverpb::WatchCreateRequest;
-use kvorum_testkit::{Cluster, Endpoint, Watching, eventually};
+use kvorum_tests::{Cluster, Endpoint, Watching, eventually};
 use tonic::Code;
 
 use super::autopilot::page;

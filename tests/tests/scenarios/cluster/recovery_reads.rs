@@ -8,7 +8,7 @@ use kvorum_proto::api::etcdserverpb::{
     HashKvRequest, HashRequest, SnapshotRequest, StatusResponse,
 };
 use kvorum_random::Random;
-use kvorum_testkit::{Cluster, Endpoint, eventually};
+use kvorum_tests::{Cluster, Endpoint, eventually};
 use tonic::Response;
 
 use crate::operators::control;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kvorum_proto::api::etcdserverpb::RangeRequest;
-use kvorum_testkit::{Cluster, Endpoint, eventually};
+use kvorum_tests::{Cluster, Endpoint, eventually};
 use tokio::sync::watch;
 
 /// Starts a removed member, which must refuse to start or end itself.

@@ -11,7 +11,7 @@ use kvorum_proto::api::etcdserverpb::alarm_request::AlarmAction;
 use kvorum_proto::api::etcdserverpb::downgrade_request::DowngradeAction;
 use kvorum_proto::api::etcdserverpb::request_op::Request;
 use kvorum_server::config::AutoCompaction;
-use kvorum_testkit::{Cluster, Endpoint, eventually};
+use kvorum_tests::{Cluster, Endpoint, eventually};
 use tonic::{Code, Status};
 
 use crate::gateway::http::{authority, send};

@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use kvorum_random::Random;
-use kvorum_testkit::{Cluster, Registers, seed};
+use kvorum_tests::{Cluster, Registers, seed};
 
 use super::autopilot::wait_for_readyz;
 use super::grow::{count, tell};

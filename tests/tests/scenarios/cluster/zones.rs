@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kvorum_testkit::{Cluster, eventually};
+use kvorum_tests::{Cluster, eventually};
 
 /// Three voters with these flags, and a spare with the last.
 async fn start(flags: [&[&str]; 4]) -> Cluster {

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Output};
 
-use kvorum_testkit::{Cluster, executable};
+use kvorum_tests::{Cluster, executable};
 
 use super::files::{
     contents, damage_manifests, entry_with, flip, short_segments, state_contents, zero_from,

@@ -3,7 +3,7 @@
 use std::fs;
 
 use kvorum_proto::api::etcdserverpb::DefragmentRequest;
-use kvorum_testkit::{Cluster, eventually};
+use kvorum_tests::{Cluster, eventually};
 
 use super::files::{
     contents, damage_manifests, entry_with, flip, short_segments, state_contents, zero_from,

@@ -2,7 +2,7 @@
 
 use std::net::TcpListener;
 
-use kvorum_testkit::{Endpoint, Port, Process, WAIT_MAX, eventually};
+use kvorum_tests::{Endpoint, Port, Process, WAIT_MAX, eventually};
 
 use crate::operators::run;
 

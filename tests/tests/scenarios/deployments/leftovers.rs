@@ -1,6 +1,6 @@
 //! Settings that stay in a deployment after its bootstrap or a recovery, and the log line that start scripts wait for.
 
-use kvorum_testkit::{Cluster, Port, Process, eventually};
+use kvorum_tests::{Cluster, Port, Process, eventually};
 
 /// Waits until a member has logged a text at least `count` times.
 async fn logged(cluster: &mut Cluster, member: usize, text: &str, count: usize) {

@@ -5,7 +5,7 @@ use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::{Command, Output};
 
-use kvorum_testkit::{Process, executable};
+use kvorum_tests::{Process, executable};
 
 use crate::deployments::node::Node;
 

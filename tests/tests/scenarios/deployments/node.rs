@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use kvorum_client::{Client, Config, TlsConfig};
-use kvorum_testkit::{Port, Process, eventually};
+use kvorum_tests::{Port, Process, eventually};
 use kvorum_tls::{Ca, Purpose};
 use tempfile::TempDir;
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::{fs, thread};
 
 use kvorum_client::{Client, Config};
-use kvorum_testkit::{Port, Process, eventually};
+use kvorum_tests::{Port, Process, eventually};
 
 use super::api_server::ApiServer;
 use super::node::{Node, log_when_ready};

@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use kvorum_client::{Client, Config};
-use kvorum_testkit::{Cluster, Process, WAIT_MAX, eventually};
+use kvorum_tests::{Cluster, Process, WAIT_MAX, eventually};
 
 use crate::cluster::autopilot::wait_for_page;
 use crate::deployments::node::Node;

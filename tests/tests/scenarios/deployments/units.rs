@@ -6,7 +6,7 @@ use std::process::Command;
 use std::sync::{Arc, Mutex};
 use std::thread;
 
-use kvorum_testkit::{Port, eventually};
+use kvorum_tests::{Port, eventually};
 
 use crate::deployments::node::Node;
 

@@ -1,7 +1,7 @@
 //! Variables that people bring along from Bitnami's image. `make image-test` runs the image itself.
 
 use kvorum_client::{Client, Config};
-use kvorum_testkit::eventually;
+use kvorum_tests::eventually;
 
 use crate::deployments::node::Node;
 use crate::operators::run;

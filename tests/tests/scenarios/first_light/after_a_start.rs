@@ -3,7 +3,7 @@
 use std::error::Error;
 
 use kvorum_proto::api::etcdserverpb::{RangeRequest, StatusRequest};
-use kvorum_testkit::{Cluster, Endpoint, eventually};
+use kvorum_tests::{Cluster, Endpoint, eventually};
 use tonic::Status;
 
 /// Reads a key with a serializable request.

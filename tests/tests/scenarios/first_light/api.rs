@@ -11,7 +11,7 @@ pub use kvorum_proto::api::etcdserverpb::{
     TxnResponse,
 };
 pub use kvorum_proto::api::mvccpb::KeyValue;
-use kvorum_testkit::{Cluster, Endpoint};
+use kvorum_tests::{Cluster, Endpoint};
 pub use pb::request_op::Request as Op;
 pub use pb::response_op::Response as OpReply;
 pub use tonic::{Code, Status};

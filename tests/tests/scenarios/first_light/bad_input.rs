@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kvorum_random::Random;
-use kvorum_testkit::{Cluster, Endpoint};
+use kvorum_tests::{Cluster, Endpoint};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
@@ -95,7 +95,7 @@ async fn connections_beyond_the_limit_are_closed_at_once() {
     assert_closed(connect(endpoint.url()).await).await;
     endpoint.put("a", "2").await.unwrap();
     drop(held);
-    kvorum_testkit::eventually("a place", async || Endpoint::new(endpoint.url()).get("a").await)
+    kvorum_tests::eventually("a place", async || Endpoint::new(endpoint.url()).get("a").await)
         .await;
 }
 

@@ -8,7 +8,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use kvorum_server::Builder;
-use kvorum_testkit::{Closed, Gate, eventually};
+use kvorum_tests::{Closed, Gate, eventually};
 use tokio::task::JoinHandle;
 
 /// The name prefix of threads that answer clients.

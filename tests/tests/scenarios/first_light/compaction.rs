@@ -1,6 +1,6 @@
 //! Compaction.
 
-use kvorum_testkit::Cluster;
+use kvorum_tests::Cluster;
 
 use crate::first_light::api::*;
 

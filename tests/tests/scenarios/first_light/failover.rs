@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kvorum_testkit::{Cluster, Registers, eventually, seed};
+use kvorum_tests::{Cluster, Registers, eventually, seed};
 use tonic::Request;
 
 use crate::first_light::api::*;

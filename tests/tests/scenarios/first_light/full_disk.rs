@@ -3,14 +3,14 @@
 use std::io::ErrorKind;
 
 use kvorum_disk::OpKind;
-use kvorum_testkit::{Cluster, eventually};
+use kvorum_tests::{Cluster, eventually};
 
 use crate::first_light::FIRST_LOG_FILE;
 use crate::first_light::api::*;
 
 /// A member that disarms its own alarms: on a slow machine the full disk may raise one, and nobody else would disarm
 /// it.
-fn one_member() -> kvorum_testkit::ClusterBuilder {
+fn one_member() -> kvorum_tests::ClusterBuilder {
     Cluster::of(1).on_faulty_disks().configure(|builder| {
         let wal = kvorum_wal::Options { segment_bytes: 256 << 10, ..Default::default() };
         builder.wal_options(wal).checkpoint_bytes(1 << 30).auto_disarm()

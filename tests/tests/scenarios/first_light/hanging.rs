@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use kvorum_disk::OpKind;
 use kvorum_server::StartError;
-use kvorum_testkit::{Cluster, Gate, eventually};
+use kvorum_tests::{Cluster, Gate, eventually};
 
 use crate::first_light::FIRST_LOG_FILE;
 use crate::first_light::api::*;

@@ -2,7 +2,7 @@
 
 use kvorum_proto::api::etcdserverpb::CompactionRequest;
 use kvorum_random::Random;
-use kvorum_testkit::{Cluster, Endpoint, Registers, eventually, seed};
+use kvorum_tests::{Cluster, Endpoint, Registers, eventually, seed};
 
 /// The default number of kills; `KVORUM_TEST_KILLS` sets another.
 const KILL_COUNT: usize = 10;

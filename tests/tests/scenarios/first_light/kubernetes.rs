@@ -1,6 +1,6 @@
 //! The five calls that Kubernetes uses for everything it does with etcd.
 
-use kvorum_testkit::Endpoint;
+use kvorum_tests::Endpoint;
 
 use crate::first_light::api::CompareResult::Equal;
 use crate::first_light::api::TargetUnion::ModRevision;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kvorum_proto::api::etcdserverpb::kv_client::KvClient;
 use kvorum_proto::api::etcdserverpb::{CompactionRequest, WatchCreateRequest};
-use kvorum_testkit::{Cluster, Endpoint, eventually};
+use kvorum_tests::{Cluster, Endpoint, eventually};
 use tonic::transport::Channel;
 use tonic::{Request, Streaming};
 

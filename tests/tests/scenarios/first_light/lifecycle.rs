@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use kvorum_client::Client;
 use kvorum_server::{Server, StartError};
-use kvorum_testkit::{Cluster, Endpoint, Port, Process, WAIT_MAX, eventually};
+use kvorum_tests::{Cluster, Endpoint, Port, Process, WAIT_MAX, eventually};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_second_process_on_one_data_directory_is_refused() {

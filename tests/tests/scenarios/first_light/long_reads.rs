@@ -1,7 +1,7 @@
 //! Reads that last while clients continue to write.
 
 use kvorum_proto::api::etcdserverpb::kv_client::KvClient;
-use kvorum_testkit::Cluster;
+use kvorum_tests::Cluster;
 use tonic::transport::Channel;
 
 use crate::first_light::api::*;

@@ -1,7 +1,7 @@
 //! A low limit on open files.
 
 use kvorum_random::Random;
-use kvorum_testkit::{Endpoint, Port, Process, eventually};
+use kvorum_tests::{Endpoint, Port, Process, eventually};
 use tokio::net::TcpStream;
 
 const OPEN_FILES_MAX: usize = 128;

@@ -1,7 +1,7 @@
 //! Power lost under load: unsynced bytes are dropped or torn, but no acknowledged write is lost.
 
 use kvorum_random::Random;
-use kvorum_testkit::{Cluster, ClusterBuilder, Registers, named_seed, say_seed};
+use kvorum_tests::{Cluster, ClusterBuilder, Registers, named_seed, say_seed};
 
 const CLIENT_COUNT: usize = 16;
 

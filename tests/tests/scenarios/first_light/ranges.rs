@@ -1,6 +1,6 @@
 //! Ranges.
 
-use kvorum_testkit::Endpoint;
+use kvorum_tests::Endpoint;
 
 use crate::first_light::api::*;
 

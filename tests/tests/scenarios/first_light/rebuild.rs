@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use kvorum_testkit::{Cluster, Endpoint, eventually};
+use kvorum_tests::{Cluster, Endpoint, eventually};
 
 use crate::damage::files::{
     damage_manifest, damage_manifests, short_segments, state_contents, state_files,

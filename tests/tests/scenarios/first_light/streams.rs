@@ -1,7 +1,7 @@
 //! Streamed ranges.
 
 use kvorum_proto::api::etcdserverpb::RangeResponse;
-use kvorum_testkit::Endpoint;
+use kvorum_tests::Endpoint;
 use prost::Message;
 
 use crate::first_light::api::*;
@@ -120,7 +120,7 @@ async fn unsupported_streams_are_refused() {
 /// Regression: all keys had lease 0.
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_only_has_the_leases_in_ranges_streams_and_transactions() {
-    let mut cluster = kvorum_testkit::Cluster::of(1).as_processes().start().await;
+    let mut cluster = kvorum_tests::Cluster::of(1).as_processes().start().await;
     let endpoint = cluster.endpoint(0);
     endpoint.grant(7, 600).await.unwrap();
     endpoint.put_leased("a", "1", 7).await.unwrap();

@@ -6,7 +6,7 @@ use std::time::Duration;
 use kvorum_disk::OpKind;
 use kvorum_proto::api::etcdserverpb::CompactionRequest;
 use kvorum_server::Builder;
-use kvorum_testkit::{Cluster, ClusterBuilder, Endpoint, Gate, eventually};
+use kvorum_tests::{Cluster, ClusterBuilder, Endpoint, Gate, eventually};
 use tokio::task::{JoinHandle, JoinSet};
 
 use crate::first_light::api::*;

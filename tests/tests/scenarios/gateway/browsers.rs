@@ -1,7 +1,7 @@
 //! Requests that a web page makes a browser send.
 
 use kvorum_server::config::{GatewayOptions, Origins};
-use kvorum_testkit::Cluster;
+use kvorum_tests::Cluster;
 
 use super::http::{authority, send};
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kvorum_testkit::Cluster;
+use kvorum_tests::Cluster;
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;

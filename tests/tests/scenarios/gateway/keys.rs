@@ -2,7 +2,7 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use kvorum_testkit::Cluster;
+use kvorum_tests::Cluster;
 use serde_json::json;
 
 use super::http::{authority, begin, post, send};

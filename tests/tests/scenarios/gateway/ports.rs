@@ -2,7 +2,7 @@
 
 use kvorum_server::Builder;
 use kvorum_server::config::{GatewayOptions, ServerUrl};
-use kvorum_testkit::{Cluster, Endpoint};
+use kvorum_tests::{Cluster, Endpoint};
 
 use super::http::{authority, send};
 

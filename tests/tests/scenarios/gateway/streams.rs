@@ -1,6 +1,6 @@
 //! Calls that answer in lines: watches, keep-alives, elections.
 
-use kvorum_testkit::{Cluster, eventually};
+use kvorum_tests::{Cluster, eventually};
 use serde_json::{Value, json};
 
 use super::http::{Response, Sending, authority, begin, post};

@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use kvorum_testkit::{Cluster, eventually};
+use kvorum_tests::{Cluster, eventually};
 use serde_json::{Value, json};
 use tokio::task::block_in_place;
 use tungstenite::protocol::frame::coding::{CloseCode, Data, OpCode};

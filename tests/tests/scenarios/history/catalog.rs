@@ -6,7 +6,7 @@ use std::time::SystemTime;
 
 use kvorum_client::Client;
 use kvorum_server::Server;
-use kvorum_testkit::Cluster;
+use kvorum_tests::Cluster;
 
 use super::{changes, put_at, value_at, wait_for_metric};
 

@@ -1,7 +1,7 @@
 //! Wall clocks that are wrong.
 
 use kvorum_client::Error;
-use kvorum_testkit::Cluster;
+use kvorum_tests::Cluster;
 
 use super::{at, changes, put_at, value_at, wait_for_metric, wait_for_skew};
 

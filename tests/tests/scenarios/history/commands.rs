@@ -1,6 +1,6 @@
 //! `kvorumctl get --at` and `kvorumctl history`.
 
-use kvorum_testkit::Cluster;
+use kvorum_tests::Cluster;
 
 use super::{put_at, set_clocks};
 use crate::operators::run;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kvorum_server::config::AutoCompaction;
-use kvorum_testkit::{Cluster, eventually};
+use kvorum_tests::{Cluster, eventually};
 
 use super::{put_at, set_clocks};
 

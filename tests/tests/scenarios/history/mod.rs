@@ -11,7 +11,7 @@ mod reads;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use kvorum_client::Client;
-use kvorum_testkit::{Cluster, eventually};
+use kvorum_tests::{Cluster, eventually};
 
 /// 2020-09-13T12:00:00Z.
 const START_SECONDS: u64 = 1_599_998_400;

@@ -3,7 +3,7 @@
 use kvorum_client::admin::ChangesRequest;
 use kvorum_client::api::etcdserverpb::CompactionRequest;
 use kvorum_client::{Access, Client, Config, Credentials, EtcdError, Permission};
-use kvorum_testkit::Cluster;
+use kvorum_tests::Cluster;
 
 use super::{at, changes, put_at, set_clocks, value_at};
 

@@ -4,7 +4,7 @@ use kvorum_proto::api::v3electionpb::{
     CampaignRequest, CampaignResponse, LeaderKey, LeaderRequest, LeaderResponse, ProclaimRequest,
     ResignRequest,
 };
-use kvorum_testkit::{Cluster, Endpoint, WAIT_MAX, eventually};
+use kvorum_tests::{Cluster, Endpoint, WAIT_MAX, eventually};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tonic::{Code, Status, Streaming};

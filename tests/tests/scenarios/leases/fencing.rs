@@ -11,8 +11,8 @@ use kvorum_proto::api::etcdserverpb::compare::{CompareResult, CompareTarget, Tar
 use kvorum_proto::api::etcdserverpb::request_op::Request;
 use kvorum_proto::api::etcdserverpb::{Compare, PutRequest, RequestOp, TxnRequest};
 use kvorum_proto::api::v3lockpb::{LockRequest, UnlockRequest};
-use kvorum_testkit::accomplice::{listen, role, say};
-use kvorum_testkit::{Accomplice, Cluster, Endpoint};
+use kvorum_tests::accomplice::{listen, role, say};
+use kvorum_tests::{Accomplice, Cluster, Endpoint};
 
 /// The key that the lock guards.
 const LEDGER: &str = "ledger";
@@ -156,7 +156,7 @@ async fn a_mutexs_owner_paused_past_its_lease_writes_nothing_once_the_next_one_i
 #[tokio::test]
 async fn a_paused_owner_that_cannot_know_of_its_loss_writes_nothing_either() {
     for recipe in ["mutex", "election", "service"] {
-        let cluster = Cluster::of(3).with_clocks().start().await;
+        let cluster = Cluster::of(3).start().await;
         let (mut owner, old_token) = start_owner(&cluster, recipe, TTL_OF_LEAPING_CLOCKS).await;
         let client = cluster.client();
         owner.pause();

@@ -9,7 +9,7 @@ use kvorum_proto::api::etcdserverpb::{
 };
 use kvorum_proto::api::mvccpb::Event;
 use kvorum_proto::api::mvccpb::event::EventType;
-use kvorum_testkit::{Cluster, Endpoint};
+use kvorum_tests::{Cluster, Endpoint};
 use tonic::Code;
 
 /// The number of keys on the lease.
@@ -38,7 +38,7 @@ async fn put_all(endpoint: &Endpoint, lease: i64) {
 
 /// Reads a watch until it has returned this many events.
 async fn events(
-    watching: &mut kvorum_testkit::Watching,
+    watching: &mut kvorum_tests::Watching,
     count: usize,
 ) -> (Vec<WatchResponse>, Vec<Event>) {
     let (mut responses, mut events) = (Vec::new(), Vec::new());

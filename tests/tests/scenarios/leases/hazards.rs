@@ -13,7 +13,7 @@ use std::time::Duration;
 use kvorum_client::Error;
 use kvorum_client::concurrency::{Mutex, Session, SessionOptions};
 use kvorum_server::Builder;
-use kvorum_testkit::{Cluster, eventually};
+use kvorum_tests::{Cluster, eventually};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -63,7 +63,7 @@ async fn etcd_15247_a_leader_that_stood_still_past_all_leases_revokes_none_of_th
 #[tokio::test]
 async fn etcd_13508_a_restart_leaves_a_lease_the_ttl_of_its_checkpoint() {
     let often = |builder: Builder| builder.lease_checkpoint_interval(Duration::from_secs(60));
-    let mut cluster = Cluster::of(1).with_clocks().configure(often).start().await;
+    let mut cluster = Cluster::of(1).configure(often).start().await;
     let endpoint = cluster.endpoint(0);
     endpoint.grant(1, 1000).await.unwrap();
     endpoint.time_to_live(1).await.unwrap();

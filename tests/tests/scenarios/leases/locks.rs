@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kvorum_proto::api::v3lockpb::{LockRequest, LockResponse, UnlockRequest};
-use kvorum_testkit::{Cluster, Endpoint, eventually};
+use kvorum_tests::{Cluster, Endpoint, eventually};
 use tokio::task::JoinHandle;
 use tonic::{Code, Status};
 
@@ -44,7 +44,7 @@ async fn a_lock_is_a_key_of_the_lease() {
 
 #[tokio::test]
 async fn without_a_lease_there_is_one_of_a_minute() {
-    let cluster = Cluster::of(1).with_clocks().start().await;
+    let cluster = Cluster::of(1).start().await;
     let endpoint = cluster.endpoint(0);
     let held = lock(&endpoint, "name", 0).await.unwrap();
     let leases = endpoint.leases().await.unwrap();
@@ -59,7 +59,7 @@ async fn without_a_lease_there_is_one_of_a_minute() {
 
 #[tokio::test]
 async fn a_lease_made_for_one_who_waits_is_kept_alive_until_the_wait_is_over() {
-    let cluster = Cluster::of(1).with_clocks().start().await;
+    let cluster = Cluster::of(1).start().await;
     let endpoint = cluster.endpoint(0);
     endpoint.grant(1, 100_000).await.unwrap();
     let held = lock(&endpoint, "name", 1).await.unwrap();

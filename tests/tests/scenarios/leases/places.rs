@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kvorum_client::concurrency::{Mutex, Session, SessionOptions};
 use kvorum_client::{Client, Config, Error};
-use kvorum_testkit::{Cluster, WAIT_MAX, eventually};
+use kvorum_tests::{Cluster, WAIT_MAX, eventually};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 

@@ -1,7 +1,7 @@
 //! The queues of locks and elections.
 
 use kvorum_proto::api::etcdserverpb::RangeRequest;
-use kvorum_testkit::{Endpoint, eventually};
+use kvorum_tests::{Endpoint, eventually};
 
 /// Waits until there are this many keys below `name`.
 pub async fn has_waiting(endpoint: &Endpoint, name: &str, count: i64) {

@@ -6,7 +6,7 @@ use kvorum_client::concurrency::{
 use kvorum_client::{Client, Error};
 use kvorum_proto::api::etcdserverpb::request_op::Request;
 use kvorum_proto::api::etcdserverpb::{Compare, PutRequest, RangeRequest, RequestOp, TxnRequest};
-use kvorum_testkit::{Cluster, WAIT_MAX, eventually};
+use kvorum_tests::{Cluster, WAIT_MAX, eventually};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use kvorum_testkit::{Cluster, Endpoint, eventually};
+use kvorum_tests::{Cluster, Endpoint, eventually};
 use tonic::{Code, Status};
 
 /// The code and the text of a refusal.
@@ -117,7 +117,7 @@ async fn all_leases_are_listed_those_that_end_first_in_front() {
 
 #[tokio::test]
 async fn a_lease_ends_when_its_time_is_over_and_watchers_see_it() {
-    let cluster = Cluster::of(3).with_clocks().start().await;
+    let cluster = Cluster::of(3).start().await;
     let endpoint = cluster.endpoint(0);
     endpoint.grant(1, 60).await.unwrap();
     let put = endpoint.put_leased("key", "value", 1).await.unwrap();

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kvorum_client::concurrency::{Mutex, Session, SessionOptions};
 use kvorum_client::{Client, Config, Error, EtcdError};
-use kvorum_testkit::{Cluster, WAIT_MAX};
+use kvorum_tests::{Cluster, WAIT_MAX};
 use tokio::time::{sleep, timeout};
 
 /// The TTL in seconds of a lease that is to expire in real time.
@@ -25,7 +25,7 @@ async fn loss(session: &Session) -> Error {
 
 #[tokio::test]
 async fn a_session_ends_when_its_lease_is_revoked() {
-    let cluster = Cluster::of(3).with_clocks().start().await;
+    let cluster = Cluster::of(3).start().await;
     let session = session(&cluster.client(), TTL_SHORT).await;
     let lock = Mutex::new(&session, "lock").lock().await.unwrap();
     cluster.endpoint(0).revoke(session.lease()).await.unwrap();

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kvorum_testkit::{Cluster, eventually};
+use kvorum_tests::{Cluster, eventually};
 use tonic::Code;
 
 #[tokio::test]
@@ -32,7 +32,7 @@ async fn answers_come_in_the_order_of_the_requests() {
 
 #[tokio::test]
 async fn a_stream_goes_on_after_the_end_of_a_lease() {
-    let cluster = Cluster::of(1).with_clocks().start().await;
+    let cluster = Cluster::of(1).start().await;
     let endpoint = cluster.endpoint(0);
     endpoint.grant(1, 100).await.unwrap();
     endpoint.grant(2, 1000).await.unwrap();

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use kvorum_client::concurrency::{Committed, Isolation, Stm, StmOptions, transaction};
 use kvorum_client::{Client, Config, Error};
 use kvorum_random::Random;
-use kvorum_testkit::{Cluster, Endpoint, say_seed, seed};
+use kvorum_tests::{Cluster, Endpoint, say_seed, seed};
 use tokio::task::JoinSet;
 
 const ISOLATIONS: [Isolation; 4] = [

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use kvorum_client::WatchOptions;
 use kvorum_client::admin::Quota;
 use kvorum_proto::api::etcdserverpb::{AlarmMember, AlarmType};
-use kvorum_testkit::{Cluster, Endpoint, eventually, executable};
+use kvorum_tests::{Cluster, Endpoint, eventually, executable};
 use tempfile::TempDir;
 use tokio::task::{JoinSet, spawn_blocking};
 

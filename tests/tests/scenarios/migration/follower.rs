@@ -5,7 +5,7 @@ use std::process::{Command, Output};
 use std::time::Duration;
 
 use kvorum_client::{Client, Config};
-use kvorum_testkit::{Endpoint, Port, Process, eventually, executable};
+use kvorum_tests::{Endpoint, Port, Process, eventually, executable};
 use tempfile::TempDir;
 
 /// The time limit of a call: longer than any pause of a migration.

@@ -11,7 +11,7 @@ use kvorum_client::admin::{MeasureRequest, Quota};
 use kvorum_proto::api::etcdserverpb as pb;
 use kvorum_proto::api::etcdserverpb::request_op::Request;
 use kvorum_proto::errors::EtcdError;
-use kvorum_testkit::{Cluster, Endpoint, Port, eventually};
+use kvorum_tests::{Cluster, Endpoint, Port, eventually};
 
 use super::follower::Follower;
 use crate::tls::member::logged;

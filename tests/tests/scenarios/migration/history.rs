@@ -6,7 +6,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvorum_testkit::{Cluster, Endpoint, Port};
+use kvorum_tests::{Cluster, Endpoint, Port};
 use tokio::task::JoinHandle;
 use tonic::Status;
 use tonic::codegen::{Body, BoxFuture, Service, StdError};

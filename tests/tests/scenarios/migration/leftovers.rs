@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use kvorum_testkit::{Cluster, WAIT_MAX, eventually};
+use kvorum_tests::{Cluster, WAIT_MAX, eventually};
 use tempfile::TempDir;
 
 use super::{create, expected, start, stats, unpack, unpack_member};

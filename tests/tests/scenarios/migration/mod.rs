@@ -21,7 +21,7 @@ use kvorum_client::Client;
 use kvorum_disk::RealDisk;
 use kvorum_etcd_data::EtcdData;
 use kvorum_proto::api::etcdserverpb as pb;
-use kvorum_testkit::{Cluster, Endpoint};
+use kvorum_tests::{Cluster, Endpoint};
 use tempfile::TempDir;
 
 const VERSIONS: [&str; 2] = ["3.5.1", "3.7.4"];

@@ -7,7 +7,7 @@ use kvorum_client::{EtcdError, WatchOptions};
 use kvorum_proto::api::etcdserverpb as pb;
 use kvorum_proto::api::v3electionpb::{CampaignRequest, LeaderRequest};
 use kvorum_proto::api::v3lockpb::{LockRequest, UnlockRequest};
-use kvorum_testkit::{Cluster, eventually};
+use kvorum_tests::{Cluster, eventually};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 

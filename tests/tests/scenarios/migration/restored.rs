@@ -3,7 +3,7 @@
 use std::fs;
 
 use kvorum_proto::api::etcdserverpb as pb;
-use kvorum_testkit::Cluster;
+use kvorum_tests::Cluster;
 use tempfile::TempDir;
 use tokio::task::spawn_blocking;
 

@@ -4,7 +4,7 @@ use kvorum_client::{
     Access, Client, Config, Credentials, Error, EtcdError, Permission, WatchOptions,
 };
 use kvorum_proto::api::etcdserverpb::SnapshotRequest;
-use kvorum_testkit::{Cluster, eventually};
+use kvorum_tests::{Cluster, eventually};
 use kvorum_tls::Purpose;
 
 use super::follower::{CALL_TIME_MAX, Follower};

@@ -2,7 +2,7 @@
 
 use std::process::Stdio;
 
-use kvorum_testkit::{Cluster, Endpoint, eventually};
+use kvorum_tests::{Cluster, Endpoint, eventually};
 
 use super::follower::Follower;
 use super::following::{hash, is_refused};

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use kvorum_testkit::{Cluster, eventually};
+use kvorum_tests::{Cluster, eventually};
 use serde_json::Value;
 
 use super::control;

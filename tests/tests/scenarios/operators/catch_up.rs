@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
 use kvorum_disk::{Disk, OpKind, OpenMode};
-use kvorum_testkit::{Cluster, eventually};
+use kvorum_tests::{Cluster, eventually};
 
 use super::control;
 
@@ -26,7 +26,7 @@ async fn with_lagging_follower() -> (Cluster, usize, usize) {
         let wal = kvorum_wal::Options { segment_bytes: 256 << 10, ..Default::default() };
         builder.wal_options(wal).checkpoint_bytes(64 << 10).snapshot_catchup_entries(10)
     };
-    let cluster = super::doctor::patient().on_faulty_disks().with_clocks().configure(short_log);
+    let cluster = super::doctor::patient().on_faulty_disks().configure(short_log);
     let mut cluster = cluster.start().await;
     let leader = cluster.leader().await;
     let behind = (leader + 1) % 3;

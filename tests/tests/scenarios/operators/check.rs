@@ -1,6 +1,6 @@
 //! `kvorumctl check datascale`. `check perf` takes a minute, so its result is tested beside its code.
 
-use kvorum_testkit::Cluster;
+use kvorum_tests::Cluster;
 
 use super::run;
 

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::pipe;
 use std::process::{Child, Command};
 
-use kvorum_testkit::{Cluster, eventually, executable};
+use kvorum_tests::{Cluster, eventually, executable};
 
 /// A program whose outputs are closed. It is killed when this is dropped.
 struct Unheard(Child);

@@ -7,7 +7,7 @@ use kvorum_client::admin::{ActivityRequest, Finding, Quota, Severity};
 use kvorum_disk::Disk;
 use kvorum_proto::api::etcdserverpb::alarm_request::AlarmAction;
 use kvorum_proto::api::etcdserverpb::{AlarmRequest, AlarmType, WatchCreateRequest};
-use kvorum_testkit::{Cluster, ClusterBuilder, Endpoint, Process, eventually};
+use kvorum_tests::{Cluster, ClusterBuilder, Endpoint, Process, eventually};
 use kvorum_tls::Purpose;
 
 use super::{control, run};
@@ -89,7 +89,7 @@ async fn a_healthy_cluster_has_no_finding_and_the_exit_code_follows_the_worst() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_with_a_slow_disk_a_full_one_or_a_wrong_clock_is_named() {
-    let cluster = Cluster::of(3).on_faulty_disks().with_clocks().start().await;
+    let cluster = Cluster::of(3).on_faulty_disks().start().await;
     let (leader, client) = (cluster.leader().await, cluster.client());
     let (other, name) = ((leader + 1) % 3, format!("m{}", (leader + 1) % 3));
     cluster.slow_disk(other, Duration::from_millis(70));
@@ -110,7 +110,7 @@ async fn a_member_with_a_slow_disk_a_full_one_or_a_wrong_clock_is_named() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_gets_no_entries_is_cut_off_and_old_history_without_backups_is_named() {
-    let mut cluster = patient().in_memory().with_links().with_clocks().start().await;
+    let mut cluster = patient().in_memory().with_links().start().await;
     let leader = cluster.leader().await;
     let (other, third, client) = ((leader + 1) % 3, (leader + 2) % 3, cluster.client_of(leader));
     cluster.wait_synced().await;
@@ -133,7 +133,7 @@ async fn a_member_that_gets_no_entries_is_cut_off_and_old_history_without_backup
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_quota_is_named_with_the_time_that_is_left_and_so_are_alarms() {
-    let cluster = Cluster::of(1).in_memory().with_clocks();
+    let cluster = Cluster::of(1).in_memory();
     let cluster = cluster.configure(|it| it.quota_backend_bytes(Some(1_000_000))).start().await;
     let endpoint = cluster.endpoint(0);
     let mut doctor = DoctorClient::new(endpoint.channel());
@@ -161,7 +161,7 @@ async fn a_quota_is_named_with_the_time_that_is_left_and_so_are_alarms() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_watcher_that_does_not_read_is_named() {
-    let cluster = Cluster::of(1).in_memory().with_clocks().start().await;
+    let cluster = Cluster::of(1).in_memory().start().await;
     let (endpoint, watching) = (cluster.endpoint(0), Endpoint::new(cluster.endpoint(0).url()));
     let mut watching = watching.watch();
     watching.create(WatchCreateRequest { key: "key".into(), ..Default::default() }).await;

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use kvorum_client::{Client, Config, Credentials, SnapshotFormat};
-use kvorum_testkit::{Cluster, Endpoint};
+use kvorum_tests::{Cluster, Endpoint};
 use tempfile::TempDir;
 
 use super::run;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kvorum_client::admin::MeasureRequest;
 use kvorum_client::{Access, Permission};
-use kvorum_testkit::{Cluster, eventually};
+use kvorum_tests::{Cluster, eventually};
 
 use super::{cells, control};
 
@@ -46,7 +46,7 @@ async fn folders_and_keys_are_listed_the_largest_first() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn growth_survives_a_restart_and_a_user_sees_only_what_it_may_read() {
-    let mut cluster = Cluster::of(1).with_clocks().start().await;
+    let mut cluster = Cluster::of(1).start().await;
     fill(&cluster).await;
     let client = cluster.client();
     eventually("a sample with all keys", async || {

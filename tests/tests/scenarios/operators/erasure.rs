@@ -6,7 +6,7 @@ use kvorum_client::admin::MeasureRequest;
 use kvorum_disk::Disk;
 use kvorum_proto::api::etcdserverpb::DefragmentRequest;
 use kvorum_random::Random;
-use kvorum_testkit::{Cluster, eventually};
+use kvorum_tests::{Cluster, eventually};
 
 use super::control;
 
@@ -69,7 +69,7 @@ fn files_with_secrets(cluster: &Cluster, member: usize) -> Vec<String> {
 }
 
 async fn with_deleted_secrets(member_count: usize) -> Cluster {
-    let cluster = Cluster::of(member_count).with_clocks().start().await;
+    let cluster = Cluster::of(member_count).start().await;
     write_objects(&cluster).await;
     for member in 0..member_count {
         wait_sampled(&cluster, member).await;

@@ -7,7 +7,7 @@ use kvorum_client::api::etcdserverpb::auth_client::AuthClient;
 use kvorum_client::api::etcdserverpb::kv_client::KvClient;
 use kvorum_client::api::etcdserverpb::{AuthenticateRequest, PutRequest};
 use kvorum_disk::OpKind;
-use kvorum_testkit::{Cluster, Gate, eventually};
+use kvorum_tests::{Cluster, Gate, eventually};
 use tokio::task::JoinSet;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::Channel;

@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::Command;
 
-use kvorum_testkit::{Cluster, executable};
+use kvorum_tests::{Cluster, executable};
 
 use super::run;
 

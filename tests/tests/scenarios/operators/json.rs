@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Stdio};
 
-use kvorum_testkit::{Cluster, eventually, executable};
+use kvorum_tests::{Cluster, eventually, executable};
 use serde_json::Value;
 
 use super::{control, run};

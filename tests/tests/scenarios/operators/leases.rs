@@ -1,6 +1,6 @@
 //! Leases by user: their limit, and how `du` and `doctor` show them.
 
-use kvorum_testkit::{Cluster, eventually};
+use kvorum_tests::{Cluster, eventually};
 
 use super::{cells, control};
 

@@ -24,7 +24,7 @@ mod witness;
 
 use std::process::{Command, Output};
 
-use kvorum_testkit::{Cluster, executable};
+use kvorum_tests::{Cluster, executable};
 
 /// Runs `kvorumctl` against one member, with the words of `line`.
 pub fn control(cluster: &Cluster, member: usize, line: &str) -> (i32, String, String) {

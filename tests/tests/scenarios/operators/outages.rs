@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kvorum_client::admin::{Quota, Severity};
 use kvorum_client::{Client, Config, Credentials, EtcdError};
-use kvorum_testkit::{Cluster, Endpoint, Port, Process, eventually};
+use kvorum_tests::{Cluster, Endpoint, Port, Process, eventually};
 use tokio::net::TcpStream;
 
 use super::doctor::{finding, patient};
@@ -126,7 +126,7 @@ async fn disks_that_hang_are_critical_although_their_members_answer() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_limit_that_refuses_is_named_and_its_remedy_keeps_the_others() {
-    let cluster = Cluster::of(1).in_memory().with_clocks().start().await;
+    let cluster = Cluster::of(1).in_memory().start().await;
     let client = cluster.client();
     let quota = Quota {
         prefix: "a/".into(),

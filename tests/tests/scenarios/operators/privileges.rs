@@ -1,7 +1,7 @@
 //! Jobs that use `kvorumctl` with a privilege instead of the role `root`.
 
 use kvorum_machine::cluster_version::CLUSTER_VERSION_MAX;
-use kvorum_testkit::Cluster;
+use kvorum_tests::Cluster;
 
 use super::control;
 use crate::backup::saved::restore;

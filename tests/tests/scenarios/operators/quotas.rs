@@ -6,7 +6,7 @@ use kvorum_client::admin::Quota;
 use kvorum_machine::quota::STEP_ITEMS;
 use kvorum_proto::api::etcdserverpb::request_op::Request;
 use kvorum_proto::api::etcdserverpb::{PutRequest, RequestOp, TxnRequest};
-use kvorum_testkit::{Cluster, Endpoint, eventually};
+use kvorum_tests::{Cluster, Endpoint, eventually};
 use tonic::Code;
 
 use super::{cells, control};
@@ -87,7 +87,7 @@ async fn a_large_prefix_is_counted_in_several_entries() {
 }
 
 async fn near_quota() -> Cluster {
-    let cluster = Cluster::of(1).with_clocks();
+    let cluster = Cluster::of(1);
     cluster
         .configure(|it| {
             it.quota_backend_bytes(Some(QUOTA_BYTES)).compact_near_quota().auto_disarm()

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 use std::{env, fs};
 
-use kvorum_testkit::{Cluster, executable};
+use kvorum_tests::{Cluster, executable};
 
 use super::monitoring;
 

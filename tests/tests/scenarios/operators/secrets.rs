@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::{Command, Stdio};
 
-use kvorum_testkit::{Cluster, Port, eventually, executable};
+use kvorum_tests::{Cluster, Port, eventually, executable};
 
 use crate::deployments::node::get;
 use crate::operators::run;

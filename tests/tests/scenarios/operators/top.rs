@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kvorum_testkit::Cluster;
+use kvorum_tests::Cluster;
 
 use super::run;
 

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use kvorum_testkit::{Cluster, eventually, executable};
+use kvorum_tests::{Cluster, eventually, executable};
 use kvorum_types::ClusterId;
 use kvorum_witness::{Record, WitnessId};
 use tempfile::TempDir;

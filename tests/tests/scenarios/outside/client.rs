@@ -9,7 +9,7 @@ use kvorum_checkers::history::{
 };
 use kvorum_checkers::model::is_local;
 use kvorum_random::Random;
-use kvorum_testkit::Endpoint;
+use kvorum_tests::Endpoint;
 use tonic::Status;
 
 /// The request timeout of a client.

@@ -4,7 +4,7 @@ use std::io::{Write, stderr};
 use std::time::Duration;
 
 use kvorum_random::Random;
-use kvorum_testkit::{Endpoint, Process, eventually, seed};
+use kvorum_tests::{Endpoint, Process, eventually, seed};
 use tempfile::TempDir;
 
 use crate::outside::load::Load;

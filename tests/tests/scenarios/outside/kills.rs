@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kvorum_random::Random;
-use kvorum_testkit::{Cluster, seed};
+use kvorum_tests::{Cluster, seed};
 
 use crate::outside::load::Load;
 use crate::outside::rounds;

@@ -7,7 +7,7 @@ use kvorum_checkers::history::{History, Input, Output};
 use kvorum_checkers::report::{self, Found};
 use kvorum_checkers::{lease, linear};
 use kvorum_proto::api::etcdserverpb::RangeRequest;
-use kvorum_testkit::{Endpoint, eventually, say_seed};
+use kvorum_tests::{Endpoint, eventually, say_seed};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 

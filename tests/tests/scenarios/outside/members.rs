@@ -8,7 +8,7 @@ use std::time::Duration;
 use kvorum_checkers::cluster::{self, Observation, Sighting};
 use kvorum_checkers::history::Input;
 use kvorum_checkers::report::Found;
-use kvorum_testkit::WAIT_MAX;
+use kvorum_tests::WAIT_MAX;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::outside::client::{Client, Shared};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use kvorum_checkers::history::{ReceivedResponse, Watcher};
 use kvorum_proto::api::etcdserverpb::{WatchCreateRequest, WatchResponse};
-use kvorum_testkit::{WAIT_MAX, Watching};
+use kvorum_tests::{WAIT_MAX, Watching};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 

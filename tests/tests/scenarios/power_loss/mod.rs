@@ -12,7 +12,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use kvorum_proto::api::etcdserverpb::{CompactionRequest, DefragmentRequest};
 use kvorum_random::Random;
-use kvorum_testkit::{Cluster, Endpoint, seed};
+use kvorum_tests::{Cluster, Endpoint, seed};
 use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use kvorum_proto::api::etcdserverpb::RangeRequest;
 use kvorum_random::Random;
-use kvorum_testkit::Endpoint;
+use kvorum_tests::Endpoint;
 
 const KEY_COUNT: u64 = 200;
 

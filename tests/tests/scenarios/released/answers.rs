@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use kvorum_proto::api::etcdserverpb as pb;
-use kvorum_testkit::Endpoint;
+use kvorum_tests::Endpoint;
 use tonic::Status;
 
 /// Keys are listed at revisions that are multiples of this, and at the first and the last one.

@@ -5,7 +5,7 @@
 
 use kvorum_disk::RealDisk;
 use kvorum_proto::entry::{CommandKind, Entry};
-use kvorum_testkit::eventually;
+use kvorum_tests::eventually;
 use kvorum_wal::inspect::{self, Record};
 use prost::Message;
 

@@ -5,7 +5,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use kvorum_testkit::{WAIT_MAX, eventually};
+use kvorum_tests::{WAIT_MAX, eventually};
 
 use super::sockets::{AUTOPILOT, SocketCluster, peer_url};
 use super::{CLUSTERS, Release, answers, files_below, write_sparse};

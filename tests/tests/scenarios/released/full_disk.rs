@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use kvorum_disk::{Disk, FaultyDisk, OpenMode};
-use kvorum_testkit::Cluster;
+use kvorum_tests::Cluster;
 
 use super::{OLD_LAYOUT, assert_has_data, files};
 

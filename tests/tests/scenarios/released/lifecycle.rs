@@ -2,7 +2,7 @@
 //!
 //! The tests in `witness` read the facts about the witness's URL.
 
-use kvorum_testkit::eventually;
+use kvorum_tests::eventually;
 use serde_json::{Value, json};
 
 use super::location::Location;

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use kvorum_testkit::{Cluster, eventually};
+use kvorum_tests::{Cluster, eventually};
 use tempfile::TempDir;
 
 use super::{Release, SEGMENTS, answers, assert_usable, end_alarms, files, files_below, write_all};

@@ -22,7 +22,7 @@ use std::process::{Command, ExitCode};
 use kvorum_client::admin::{ChangesRequest, Quota};
 use kvorum_disk::{Disk, RealDisk};
 use kvorum_proto::api::etcdserverpb as pb;
-use kvorum_testkit::{Cluster, Endpoint};
+use kvorum_tests::{Cluster, Endpoint};
 use pb::alarm_request::AlarmAction;
 use walkdir::WalkDir;
 

@@ -2,7 +2,7 @@
 //!
 //! The tests in `upgrade` do this with the released executables, which take too long to build for the suite.
 
-use kvorum_testkit::{Cluster, Registers, seed};
+use kvorum_tests::{Cluster, Registers, seed};
 
 use super::{CONVERTED, OLD_LAYOUT, Release, SEGMENTS, answers, end_alarms, unpacked};
 

@@ -10,7 +10,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 
-use kvorum_testkit::{Endpoint, Port, Process, WAIT_MAX, eventually};
+use kvorum_tests::{Endpoint, Port, Process, WAIT_MAX, eventually};
 use tempfile::TempDir;
 
 /// The flags for the autopilot, with the secret that [`SocketCluster::new`] writes.

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use kvorum_testkit::{Cluster, eventually};
+use kvorum_tests::{Cluster, eventually};
 
 use super::location::{Location, RECIPIENT};
 use super::{CLUSTERS, RECORDS, Release, answers};

@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 
 use kvorum_client::{Client, Config, Credentials, Error, Privilege};
-use kvorum_testkit::Endpoint;
+use kvorum_tests::Endpoint;
 
 use super::Release;
 

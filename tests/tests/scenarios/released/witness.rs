@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use kvorum_testkit::eventually;
+use kvorum_tests::eventually;
 
 use super::sockets::{AUTOPILOT, SocketCluster, WITNESS_FOLDER, wait_for_release, witness_holder};
 use super::{CLUSTERS, RECORDS, Release, answers, files_below, write_sparse};

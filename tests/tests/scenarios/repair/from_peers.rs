@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures_util::future::join_all;
 use kvorum_proto::api::etcdserverpb as pb;
 use kvorum_random::Random;
-use kvorum_testkit::{Cluster, Endpoint, eventually};
+use kvorum_tests::{Cluster, Endpoint, eventually};
 
 use super::records::{
     all_keys, corrupt, fill, key, one_key, put_if_unchanged, read, replace, revision_of, store,

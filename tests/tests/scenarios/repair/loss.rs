@@ -1,7 +1,7 @@
 //! A corrupt record of which no member has a copy.
 
 use kvorum_proto::api::etcdserverpb as pb;
-use kvorum_testkit::{Cluster, Endpoint, eventually};
+use kvorum_tests::{Cluster, Endpoint, eventually};
 use tonic::{Code, Status};
 
 use super::records::{

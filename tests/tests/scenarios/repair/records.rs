@@ -10,7 +10,7 @@ use kvorum_proto::api::etcdserverpb::compare::{CompareTarget, TargetUnion};
 use kvorum_proto::api::etcdserverpb::request_op::Request;
 use kvorum_random::Random;
 use kvorum_server::Builder;
-use kvorum_testkit::{Cluster, Endpoint, eventually, executable};
+use kvorum_tests::{Cluster, Endpoint, eventually, executable};
 use tonic::Status;
 
 const VALUE_BYTES: usize = 600;

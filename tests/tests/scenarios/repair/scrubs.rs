@@ -4,7 +4,7 @@ use std::fs;
 use std::time::Duration;
 
 use kvorum_client::metrics::fetch;
-use kvorum_testkit::{Cluster, eventually};
+use kvorum_tests::{Cluster, eventually};
 
 use super::records::{corrupt, fill, run, value, wait_repaired, without_cache};
 

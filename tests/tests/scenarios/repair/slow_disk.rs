@@ -4,7 +4,7 @@ use futures_util::FutureExt;
 use futures_util::future::join_all;
 use kvorum_proto::api::etcdserverpb as pb;
 use kvorum_proto::api::v3electionpb::LeaderRequest;
-use kvorum_testkit::{Cluster, eventually};
+use kvorum_tests::{Cluster, eventually};
 
 use super::records::{all_keys, fill, one_key, read, replace, stream, value, without_cache};
 

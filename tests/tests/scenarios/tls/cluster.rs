@@ -5,7 +5,7 @@ use std::fs;
 use std::time::Duration;
 
 use kvorum_client::{TlsConfig, Watch, WatchOptions};
-use kvorum_testkit::{Process, eventually};
+use kvorum_tests::{Process, eventually};
 use kvorum_tls::Purpose;
 use tokio::time::sleep;
 

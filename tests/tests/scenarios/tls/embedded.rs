@@ -5,7 +5,7 @@ use std::net::TcpListener;
 use kvorum_client::TlsConfig;
 use kvorum_server::Server;
 use kvorum_server::config::{Security, ServerUrl, TlsSettings};
-use kvorum_testkit::Port;
+use kvorum_tests::Port;
 use kvorum_tls::Purpose;
 
 use crate::tls::files::Files;

@@ -1,7 +1,7 @@
 //! The command lines of kubeadm and kubespray, and of those who want certificates made for them.
 
 use kvorum_client::TlsConfig;
-use kvorum_testkit::{Port, Process, eventually};
+use kvorum_tests::{Port, Process, eventually};
 use kvorum_tls::Purpose;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use kvorum_client::Client;
-use kvorum_testkit::eventually;
+use kvorum_tests::eventually;
 use tokio::task::JoinHandle;
 
 const WRITERS: usize = 4;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kvorum_client::{Client, Config, TlsConfig};
-use kvorum_testkit::{Port, Process, eventually};
+use kvorum_tests::{Port, Process, eventually};
 
 use crate::tls::files::Files;
 

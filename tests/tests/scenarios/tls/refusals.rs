@@ -3,7 +3,7 @@
 use std::io;
 use std::time::Duration;
 
-use kvorum_testkit::{Port, Process};
+use kvorum_tests::{Port, Process};
 use kvorum_tls::{KeyPair, Purpose, Refusal, Tls};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;

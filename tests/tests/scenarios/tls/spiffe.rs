@@ -1,7 +1,7 @@
 //! Members and clients with certificates made to SPIFFE's specification. `tests/identities/spire` uses a real SPIRE.
 
 use kvorum_client::{Access, Client, EtcdError, Permission};
-use kvorum_testkit::{Process, eventually};
+use kvorum_tests::{Process, eventually};
 use kvorum_tls::KeyPair;
 
 use super::files::Files;

@@ -3,7 +3,7 @@
 use std::fs;
 
 use kvorum_client::{Client, TlsConfig};
-use kvorum_testkit::{Port, Process, eventually};
+use kvorum_tests::{Port, Process, eventually};
 use kvorum_tls::Purpose;
 
 use crate::deployments::node::get;

@@ -1,6 +1,6 @@
 //! A clean start, stop or hand-over logs no WARN or ERROR, and an outage logs no false cause.
 
-use kvorum_testkit::{Cluster, eventually};
+use kvorum_tests::{Cluster, eventually};
 
 use crate::tls::member::logged;
 

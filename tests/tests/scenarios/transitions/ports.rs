@@ -1,6 +1,6 @@
 //! Members serve over the connections that a member with a closed peer port opens.
 
-use kvorum_testkit::{Cluster, eventually};
+use kvorum_tests::{Cluster, eventually};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn all_members_serve_when_the_peer_port_of_one_is_closed() {

@@ -1,6 +1,6 @@
 //! The answer to a change of members holds at once: the operator may count on the new voters, and on no others.
 
-use kvorum_testkit::{Cluster, eventually};
+use kvorum_tests::{Cluster, eventually};
 
 use crate::deployments::node::get;
 

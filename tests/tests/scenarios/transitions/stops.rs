@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use kvorum_disk::OpKind;
-use kvorum_testkit::{Cluster, eventually};
+use kvorum_tests::{Cluster, eventually};
 
 /// Regression: a write that waited for the next leader, or for a disk, failed with `server stopped`.
 #[tokio::test(flavor = "multi_thread")]

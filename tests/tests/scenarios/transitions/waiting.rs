@@ -1,7 +1,7 @@
 //! Calls that require a leader wait on a member that is starting.
 
 use kvorum_proto::api::etcdserverpb::WatchCreateRequest;
-use kvorum_testkit::{Cluster, eventually};
+use kvorum_tests::{Cluster, eventually};
 use tonic::{Code, Request};
 
 fn require_leader<T>(request: &mut Request<T>) {

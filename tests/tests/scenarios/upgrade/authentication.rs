@@ -2,7 +2,7 @@
 
 use kvorum_client::{Client, Privilege};
 use kvorum_proto::api::etcdserverpb as pb;
-use kvorum_testkit::{Cluster, Endpoint, eventually};
+use kvorum_tests::{Cluster, Endpoint, eventually};
 use pb::auth_client::AuthClient;
 use tonic::Status;
 

@@ -1,7 +1,7 @@
 //! Clusters with autopilot and a quota, whose members have two versions.
 
 use kvorum_client::admin::Quota;
-use kvorum_testkit::{Cluster, eventually};
+use kvorum_tests::{Cluster, eventually};
 
 use super::make_leader;
 use super::versions::{Version, Versions};

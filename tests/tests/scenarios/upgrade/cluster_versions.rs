@@ -6,7 +6,7 @@ use kvorum_consensus::ProposeError;
 use kvorum_machine::cluster_version::CLUSTER_VERSION_MAX;
 use kvorum_server::Server;
 use kvorum_server::config::ServerUrl;
-use kvorum_testkit::Cluster;
+use kvorum_tests::Cluster;
 
 use crate::upgrade::start;
 use crate::upgrade::versions::{Version, Versions};

@@ -2,7 +2,7 @@
 
 use kvorum_disk::RealDisk;
 use kvorum_proto::api::etcdserverpb as pb;
-use kvorum_testkit::{Cluster, Endpoint, eventually};
+use kvorum_tests::{Cluster, Endpoint, eventually};
 use kvorum_wal::inspect::{self, Summary};
 use pb::auth_client::AuthClient;
 

@@ -12,7 +12,7 @@ mod states;
 mod versions;
 mod witness;
 
-use kvorum_testkit::{Cluster, Registers, eventually, seed};
+use kvorum_tests::{Cluster, Registers, eventually, seed};
 
 use crate::outside::load::Load;
 use crate::upgrade::pauses::Pauses;

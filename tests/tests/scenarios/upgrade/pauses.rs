@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use kvorum_testkit::Endpoint;
+use kvorum_tests::Endpoint;
 use tokio::task::JoinSet;
 
 /// The time limit for an election: twice the election timeout of members in tests, and a round of votes.

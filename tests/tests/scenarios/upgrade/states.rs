@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use kvorum_testkit::{Cluster, ClusterBuilder, eventually};
+use kvorum_tests::{Cluster, ClusterBuilder, eventually};
 
 use super::versions::{Version, Versions};
 use crate::cluster::autopilot::{wait_for_page, wait_for_readyz};

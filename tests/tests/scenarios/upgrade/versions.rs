@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use kvorum_machine::cluster_version::first_version;
-use kvorum_testkit::Cluster;
+use kvorum_tests::Cluster;
 
 /// A version of the server.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]

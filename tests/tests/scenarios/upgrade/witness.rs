@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use kvorum_testkit::{Cluster, eventually, seed};
+use kvorum_tests::{Cluster, eventually, seed};
 
 use super::versions::{Version, Versions};
 use super::{ANSWERS_BETWEEN, WAY};

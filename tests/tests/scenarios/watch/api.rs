@@ -6,7 +6,7 @@ pub use kvorum_proto::api::etcdserverpb::watch_create_request::FilterType;
 pub use kvorum_proto::api::etcdserverpb::{WatchCreateRequest, WatchResponse};
 use kvorum_proto::api::mvccpb::event::EventType;
 use kvorum_server::Builder;
-use kvorum_testkit::{Cluster, Endpoint, Watching};
+use kvorum_tests::{Cluster, Endpoint, Watching};
 use pb::request_op::Request as Op;
 pub use tonic::{Code, Status};
 

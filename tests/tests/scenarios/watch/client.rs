@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kvorum_client::{Client, Config, Error, UpdateKind, Watch, WatchOptions};
-use kvorum_testkit::{Cluster, Endpoint, eventually};
+use kvorum_tests::{Cluster, Endpoint, eventually};
 
 use crate::watch::api::*;
 

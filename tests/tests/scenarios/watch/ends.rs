@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kvorum_server::Builder;
-use kvorum_testkit::{Cluster, Watching, eventually};
+use kvorum_tests::{Cluster, Watching, eventually};
 use tonic::Request;
 
 use crate::watch::api::*;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use kvorum_checkers::history::{Input, Watcher};
 use kvorum_checkers::model::Store;
 use kvorum_proto::api::etcdserverpb::{CompactionRequest, PutRequest};
-use kvorum_testkit::{Cluster, Endpoint, Watching, eventually};
+use kvorum_tests::{Cluster, Endpoint, Watching, eventually};
 
 use crate::watch::api::*;
 use crate::watch::recording::{Compaction, Watch, begun, check, heard, newest_event};

@@ -9,7 +9,7 @@ use http::Request;
 use kvorum_proto::api::etcdserverpb as pb;
 use kvorum_server::Builder;
 use kvorum_server::config::Limits;
-use kvorum_testkit::{Cluster, Endpoint, eventually};
+use kvorum_tests::{Cluster, Endpoint, eventually};
 use pb::watch_request::RequestUnion;
 use prost::Message;
 use tokio::net::TcpStream;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use kvorum_testkit::{Cluster, Endpoint, Watching, eventually};
+use kvorum_tests::{Cluster, Endpoint, Watching, eventually};
 use tokio::task::JoinSet;
 
 use crate::watch::api::*;

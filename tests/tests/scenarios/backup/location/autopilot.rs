@@ -1,6 +1,6 @@
 //! Clusters that come back from their location by themselves.
 
-use kvorum_testkit::{Cluster, Registers, eventually, seed};
+use kvorum_tests::{Cluster, Registers, eventually, seed};
 
 use super::Folder;
 use crate::backup::saved::all;

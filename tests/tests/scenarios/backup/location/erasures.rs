@@ -1,6 +1,6 @@
 //! A defragmentation of changes that are compacted, and not uploaded yet.
 
-use kvorum_testkit::Cluster;
+use kvorum_tests::Cluster;
 
 use super::Folder;
 use crate::operators::control;

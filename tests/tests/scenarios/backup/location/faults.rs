@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::{Duration, SystemTime};
 
 use kvorum_server::config::BackupOptions;
-use kvorum_testkit::{Cluster, eventually};
+use kvorum_tests::{Cluster, eventually};
 
 use super::{DAY, Folder, wait_for_metric};
 use crate::backup::increments::content;

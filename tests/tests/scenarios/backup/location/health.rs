@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::time::Duration;
 
-use kvorum_testkit::{Cluster, eventually};
+use kvorum_tests::{Cluster, eventually};
 
 use super::{DAY, Folder, PUBLIC_KEY, SECRET_KEY, metric, wait_for_metric};
 use crate::operators::control;

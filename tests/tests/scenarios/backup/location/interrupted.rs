@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use kvorum_testkit::{Cluster, eventually, executable};
+use kvorum_tests::{Cluster, eventually, executable};
 
 use super::Folder;
 use crate::backup::saved::restore;

@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use kvorum_server::config::BackupOptions;
-use kvorum_testkit::{Cluster, ClusterBuilder, eventually};
+use kvorum_tests::{Cluster, ClusterBuilder, eventually};
 use serde_json::Value;
 use tempfile::TempDir;
 

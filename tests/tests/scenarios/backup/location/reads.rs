@@ -6,7 +6,7 @@ use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
-use kvorum_testkit::{Port, Process, eventually};
+use kvorum_tests::{Port, Process, eventually};
 
 use crate::operators::run;
 

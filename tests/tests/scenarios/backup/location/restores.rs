@@ -5,7 +5,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use kvorum_client::admin::Quota;
 use kvorum_random::Random;
-use kvorum_testkit::{Endpoint, Port, Process, eventually, seed};
+use kvorum_tests::{Endpoint, Port, Process, eventually, seed};
 
 use super::{Folder, PUBLIC_KEY, SECRET_KEY};
 use crate::backup::increments::{content, work};
@@ -59,7 +59,7 @@ async fn every_revision_is_restored_across_compactions_and_dead_leaders() {
 async fn a_second_within_an_upload_is_restored_with_a_lease_that_was_never_saved() {
     let folder = Folder::new();
     let mut cluster = folder.cluster(1, |_| {}).prepare();
-    let set_clock = |cluster: &kvorum_testkit::Cluster, seconds| {
+    let set_clock = |cluster: &kvorum_tests::Cluster, seconds| {
         cluster.set_wall_clock(0, UNIX_EPOCH + Duration::from_secs(seconds))
     };
     set_clock(&cluster, 10);

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use kvorum_testkit::{Cluster, eventually};
+use kvorum_tests::{Cluster, eventually};
 
 use super::Folder;
 use crate::backup::saved::{restore, restore_member, token};

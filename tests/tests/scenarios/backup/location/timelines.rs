@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use kvorum_testkit::{Cluster, eventually};
+use kvorum_tests::{Cluster, eventually};
 use serde_json::Value;
 
 use super::Folder;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use kvorum_testkit::{Cluster, eventually};
+use kvorum_tests::{Cluster, eventually};
 use tokio::time::sleep;
 
 use super::checker::Rules;

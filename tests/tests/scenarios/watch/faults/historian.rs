@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use kvorum_proto::api::etcdserverpb as pb;
 use kvorum_proto::api::mvccpb::KeyValue;
-use kvorum_testkit::WAIT_MAX;
+use kvorum_tests::WAIT_MAX;
 use pb::request_op::Request as Op;
 use pb::response_op::Response as Answer;
 use tokio::sync::watch;

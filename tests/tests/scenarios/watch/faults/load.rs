@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kvorum_proto::api::etcdserverpb as pb;
 use kvorum_random::Random;
-use kvorum_testkit::Endpoint;
+use kvorum_tests::Endpoint;
 use pb::request_op::Request as Op;
 use pb::response_op::Response as Answer;
 use tonic::Status;

@@ -9,7 +9,7 @@ use kvorum_checkers::model::Store;
 use kvorum_proto::api::etcdserverpb::WatchCreateRequest;
 use kvorum_proto::api::etcdserverpb::watch_create_request::FilterType;
 use kvorum_random::Random;
-use kvorum_testkit::{Cluster, Endpoint, eventually, say_seed};
+use kvorum_tests::{Cluster, Endpoint, eventually, say_seed};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 

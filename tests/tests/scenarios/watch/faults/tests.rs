@@ -3,7 +3,7 @@
 use kvorum_random::Random;
 use kvorum_server::Builder;
 use kvorum_server::config::Limits;
-use kvorum_testkit::{Cluster, ClusterBuilder, eventually, named_seed};
+use kvorum_tests::{Cluster, ClusterBuilder, eventually, named_seed};
 
 use super::scenario::{Plan, Scenario, rest};
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use kvorum_proto::api::etcdserverpb::{WatchCreateRequest, WatchResponse};
 use kvorum_random::Random;
-use kvorum_testkit::{Endpoint, WAIT_MAX, Watching};
+use kvorum_tests::{Endpoint, WAIT_MAX, Watching};
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 

@@ -7,6 +7,7 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant, SystemTime};
 use std::{env, thread};
 
+use kvorum_testkit::hooks::{MemberProcess, WAIT_MAX};
 use rustix::io::retry_on_intr;
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 
@@ -121,6 +122,26 @@ impl Process {
         // Both calls fail only if the child has been waited for, and has ended already.
         let _ = self.child.kill();
         let _ = self.child.wait();
+    }
+}
+
+impl MemberProcess for Process {
+    fn pause(&self) {
+        Process::pause(self);
+    }
+
+    fn resume(&self) {
+        Process::resume(self);
+    }
+
+    fn stop(&mut self) {
+        let (status, _) = self.terminate();
+        assert!(status.success(), "{status}\n{}", self.last_log_lines());
+    }
+
+    fn wait_stopped(&mut self) -> String {
+        self.wait(WAIT_MAX);
+        self.last_log_lines()
     }
 }
 

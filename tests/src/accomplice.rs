@@ -4,12 +4,12 @@ use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdin, Command, Stdio};
 use std::thread;
 
+use kvorum_testkit::hooks::WAIT_MAX;
 use rustix::process::Signal;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use crate::process::{pause_child, send_signal};
-use crate::wait::WAIT_MAX;
 
 /// Environment variable that tells the child process its role.
 const ROLE: &str = "KVORUM_TEST_ROLE";

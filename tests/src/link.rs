@@ -9,14 +9,13 @@ use std::time::Duration;
 
 use kvorum_proto::peer::message::Body;
 use kvorum_proto::peer::{self, Handshake};
+use kvorum_testkit::hooks::Port;
 use prost::Message;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, copy};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
-
-use crate::ports::Port;
 
 /// Length of the magic at the beginning of a peer connection.
 const MAGIC_BYTES: usize = 8;

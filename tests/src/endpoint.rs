@@ -1,25 +1,17 @@
 //! Requests to one particular member, without the failover and retries of a client library.
 
-use std::time::Duration;
-
 use kvorum_proto::api::etcdserverpb as pb;
 use kvorum_proto::api::v3electionpb::election_client::ElectionClient;
 use kvorum_proto::api::v3lockpb::lock_client::LockClient;
+use kvorum_testkit::hooks::{bounded, connect};
 use pb::cluster_client::ClusterClient;
 use pb::kv_client::KvClient;
 use pb::lease_client::LeaseClient;
 use pb::maintenance_client::MaintenanceClient;
 use tonic::transport::Channel;
-use tonic::{Code, Request, Status};
+use tonic::{Request, Status};
 
 use crate::streams::{KeepingAlive, Watching};
-
-/// Timeout of a call. After it, the call has failed with an unknown outcome.
-const CALL_TIME_MAX: Duration = Duration::from_secs(10);
-
-/// Flow-control window of the connection. The HTTP library counts each unread frame as 256 bytes at least, and closes the
-/// connection when they exceed half the window. So a test may leave 65,000 messages unread.
-const CONNECTION_WINDOW_BYTES: u32 = 32 << 20;
 
 /// The client port of one member. Clones share a connection, which is opened when it is needed, and again after it
 /// broke.
@@ -32,13 +24,11 @@ pub struct Endpoint {
 impl Endpoint {
     /// Creates an endpoint for the member that listens at `url`. Must be called within a tokio runtime.
     pub fn new(url: &str) -> Endpoint {
-        let channel = tonic::transport::Endpoint::from_shared(url.to_owned())
-            .expect("a member's URL is one")
-            .connect_timeout(Duration::from_secs(2))
-            .timeout(CALL_TIME_MAX)
-            .tcp_nodelay(true)
-            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-            .connect_lazy();
+        Endpoint::over(url, connect(url))
+    }
+
+    /// Creates an endpoint that shares an existing connection to `url`.
+    pub(crate) fn over(url: &str, channel: Channel) -> Endpoint {
         Endpoint { url: url.to_owned(), channel }
     }
 
@@ -237,15 +227,5 @@ impl Endpoint {
     pub async fn member_list(&self) -> Result<Vec<pb::Member>, Status> {
         let request = pb::MemberListRequest { linearizable: true };
         Ok(bounded(self.cluster().member_list(request)).await?.members)
-    }
-}
-
-/// Applies the timeout to the whole call. The channel's own timeout does not include the wait for a connection.
-async fn bounded<T>(
-    call: impl Future<Output = Result<tonic::Response<T>, Status>>,
-) -> Result<T, Status> {
-    match tokio::time::timeout(CALL_TIME_MAX, call).await {
-        Ok(answer) => answer.map(tonic::Response::into_inner),
-        Err(_) => Err(Status::new(Code::DeadlineExceeded, "no answer in time")),
     }
 }

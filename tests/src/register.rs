@@ -18,11 +18,11 @@ use std::time::Duration;
 use futures_util::{StreamExt, stream};
 use kvorum_proto::api::etcdserverpb::RangeRequest;
 use kvorum_random::Random;
+use kvorum_testkit::eventually;
 use tokio::task::JoinSet;
 use tonic::{Code, Status};
 
 use crate::endpoint::Endpoint;
-use crate::wait::eventually;
 
 /// Size of every value in bytes, as in the benchmarks.
 const VALUE_BYTES: usize = 256;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::stream;
 use kvorum_proto::api::etcdserverpb as pb;
+use kvorum_testkit::hooks::WAIT_MAX;
 use pb::lease_client::LeaseClient;
 use pb::watch_client::WatchClient;
 use pb::watch_request::RequestUnion;
@@ -13,8 +14,6 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tonic::transport::Channel;
 use tonic::{Request, Status, Streaming};
-
-use crate::wait::WAIT_MAX;
 
 /// Limit of requests queued for sending.
 const WATCH_REQUESTS_MAX: usize = 64;
