@@ -44,6 +44,7 @@ pub fn follow(client: &Client) -> Result<(Informer, watch::Receiver<Settings>), 
                 }
                 Event::Put { kv, .. } => set(settings, &kv.key, Some(&kv.value)),
                 Event::Deleted { kv, .. } => set(settings, &kv.key, None),
+                _ => {}
             }
             *settings != before
         });

@@ -32,6 +32,7 @@ pub const PAUSE_JITTER: f64 = 0.10;
 
 /// Retry class of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Class {
     /// Repeating the call is harmless: retry if the server was unavailable.
     Repeatable,
@@ -41,6 +42,7 @@ pub enum Class {
 
 /// The reaction to an error.
 #[derive(Clone, Copy, Debug, PartialEq)]
+#[non_exhaustive]
 pub enum Decision {
     /// Return the error to the caller.
     GiveUp,

@@ -22,6 +22,7 @@ const FIRST_KEY: &[u8] = b"\0";
 
 /// The kind of requests that a [`Permission`] allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
 pub enum Access {
     /// Reads and watches.
     Read,

@@ -33,6 +33,7 @@ const END_BYTES: usize = ALIGN_BYTES as usize + TRAILER_BYTES;
 
 /// Format of a backup.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+#[non_exhaustive]
 pub enum SnapshotFormat {
     /// That of kvorum, which also has quotas and the times of changes, and can be continued by increments.
     #[default]

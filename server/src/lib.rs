@@ -175,17 +175,14 @@ mod telemetry;
 
 #[cfg(feature = "cli")]
 pub use cli::{command, etcdutl};
-pub use config::version;
 pub use embed::builder::Builder;
 pub use embed::cluster::{Cluster, ClusterBuilder, ClusterError};
 #[doc(hidden)]
 pub use embed::fuzz;
 pub use embed::server::{Server, WitnessStatus};
-pub use kvorum_disk::Disk;
 pub use kvorum_heap::{Heap, Policy as MemoryPolicy, Settings as MemorySettings};
 #[doc(hidden)]
-pub use kvorum_peer::{CoreMember, PeerCuts, PeerRx, PeerTransport, PeerTx};
-pub use kvorum_wal::Options as WalOptions;
+pub use kvorum_peer::PeerCuts;
 pub use limits::memory::{MemoryError, MemorySettingsError, SettingsFileError};
 pub use member::error::{FatalError, StartError};
 pub use member::join::JoinError;

@@ -32,6 +32,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(64);
 
 /// Isolation level of a transaction. Each level also has the guarantees of the levels after it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Isolation {
     /// All reads see the same revision. From then until the commit, no other client has changed a key that was read or
     /// written.

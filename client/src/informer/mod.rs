@@ -10,6 +10,7 @@
 //!     Event::Put { kv, previous: None } => println!("{:?} is new", kv.key),
 //!     Event::Put { kv, .. } => println!("{:?} has changed", kv.key),
 //!     Event::Deleted { kv, .. } => println!("{:?} is gone", kv.key),
+//!     _ => {}
 //! })?;
 //! services.synced().await;
 //! let address = services.get("services/search").map(|kv| kv.value.clone());

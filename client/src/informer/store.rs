@@ -22,6 +22,7 @@ const EVENT_BYTES: usize = 128;
 
 /// An event of an [`Informer`](super::Informer). Clones are cheap, and share the key-values with the informer's copy.
 #[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
 pub enum Event {
     /// The complete range. Always the first event. It replaces all that was known, if it comes again because the reader
     /// had fallen behind.

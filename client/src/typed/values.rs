@@ -181,6 +181,7 @@ fn invalid(key: &Bytes, reason: String) -> Error {
 
 /// A change of a typed value.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Change<T> {
     /// The key was written, with this value.
     Put(Entry<T>),
@@ -213,6 +214,7 @@ impl<T, C: Codec<T>> Typed<T, C> {
     ///     match change {
     ///         Ok(Change::Put(entry)) => println!("{:?} is {}", entry.key, entry.value),
     ///         Ok(Change::Deleted { key, .. }) => println!("{key:?} is gone"),
+    ///         Ok(_) => {}
     ///         Err(Error::InvalidValue { key, reason }) => println!("{key}: {reason}"),
     ///         Err(error) => return Err(error),
     ///     }

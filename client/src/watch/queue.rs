@@ -48,13 +48,14 @@ pub struct WatchUpdate {
 ///         UpdateKind::StateBegins => count = 0,
 ///         UpdateKind::State => count += update.events.len(),
 ///         UpdateKind::StateComplete => println!("{count} orders at first"),
-///         UpdateKind::Changes => println!("{} changes", update.events.len()),
+///         _ => println!("{} changes", update.events.len()),
 ///     }
 /// }
 /// # Ok(())
 /// # }
 /// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum UpdateKind {
     /// New events; or, without events, the progress of the watch.
     #[default]

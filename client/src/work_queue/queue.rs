@@ -59,6 +59,7 @@ struct State<K> {
 
 /// The reason why a key was not added.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ThisError)]
+#[non_exhaustive]
 pub enum NotAdded {
     /// The queue holds as many keys as it may. Try again later, or use [`WorkQueue::add`], which waits.
     #[error("the work queue is full")]

@@ -42,7 +42,7 @@ mod request;
 mod request_error;
 #[cfg(test)]
 mod tests;
-pub mod version;
+pub(crate) mod version;
 
 pub use commands::dev::DevControl;
 pub(crate) use commands::dev::{DevAction, DevArguments};
@@ -73,29 +73,32 @@ pub(crate) use model::MemberConfig;
 pub(crate) use model::admission::GivenPorts;
 pub use model::audit::{AuditOptions, RequestKind};
 pub use model::auth::{AuthOptionError, AuthOptions, JwtOptions, TokenOptions};
-pub use model::autopilot::{Autopilot, Role};
+pub use model::autopilot::Autopilot;
 pub use model::backup::BackupOptions;
 pub(crate) use model::bootstrap::DEFAULT_TOKEN;
 pub use model::bootstrap::{ClusterState, SrvDiscovery};
-pub use model::clients::{Limits, WATCH_PROGRESS_INTERVAL, WATCH_PROGRESS_INTERVAL_MIN};
+pub use model::clients::Limits;
+pub(crate) use model::clients::WATCH_PROGRESS_INTERVAL_MIN;
 pub use model::external::{ExternalIdentities, ExternalJwt};
 pub(crate) use model::gateway::normalize_origin;
 pub use model::gateway::{ConsoleAccess, GatewayOptions, Origins};
-pub use model::identity;
+pub(crate) use model::identity;
 pub use model::initial_cluster::InitialCluster;
-pub(crate) use model::logs::LogConfig;
-pub use model::logs::{LogError, LogFormat, LogLevel, LogOptions, LogOutput, Rotation};
-pub use model::maintenance::{AUTO_COMPACTION_AGE_MIN, AutoCompaction, CorruptionChecks};
+pub(crate) use model::logs::{LogConfig, LogFormat, LogOutput};
+pub use model::logs::{LogError, Rotation};
+pub use model::maintenance::{AutoCompaction, CorruptionChecks};
 pub use model::network::KeepAlive;
 pub use model::profile::Profile;
 pub(crate) use model::profile::Sizes;
-pub use model::raft::{LEASE_CHECKPOINT_INTERVAL, LEASE_CHECKPOINT_INTERVAL_MIN, MembershipPolicy};
+pub(crate) use model::raft::LEASE_CHECKPOINT_INTERVAL_MIN;
+pub use model::raft::MembershipPolicy;
 pub(crate) use model::resources::{LIMIT_BYTES_MIN, QUIET_PURGE_MAX, QUIET_PURGE_MIN};
 pub use model::security::{PortSecurity, Security};
-pub use model::storage::QUOTA_BACKEND_BYTES;
 pub use model::telemetry::SlowRequests;
 pub use model::traces::TraceOptions;
 pub use packaging::PackagingError;
+// The executable chooses its command by this.
+#[doc(hidden)]
 pub use program::Program;
 pub use request::{
     Command, DevCommand, DevOptions, FollowSettings, MemberOptions, MigrateSettings, Request,

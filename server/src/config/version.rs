@@ -2,19 +2,19 @@
 
 /// Versions for `Status`, `/version` and `--version`.
 #[derive(Clone, Copy, Debug)]
-pub struct Versions {
+pub(crate) struct Versions {
     /// The etcd version whose API is implemented.
-    pub server: &'static str,
+    pub(crate) server: &'static str,
     /// The cluster version. Its patch is always 0, as in etcd.
-    pub cluster: &'static str,
+    pub(crate) cluster: &'static str,
     /// The storage version. Its patch is always 0, as in etcd.
-    pub storage: &'static str,
+    pub(crate) storage: &'static str,
     /// The version of kvorum itself.
-    pub kvorum: &'static str,
+    pub(crate) kvorum: &'static str,
 }
 
 /// The versions of this build.
-pub const VERSIONS: Versions = Versions {
+pub(crate) const VERSIONS: Versions = Versions {
     server: "3.7.4",
     cluster: "3.7.0",
     storage: "3.7.0",
@@ -40,7 +40,7 @@ impl Versions {
 }
 
 /// The output of `--version`.
-pub fn text() -> String {
+pub(crate) fn text() -> String {
     let Versions { kvorum, server, .. } = VERSIONS;
     // Scripts look for the line of etcd.
     format!(

@@ -5,14 +5,12 @@ use std::error::Error;
 use std::net::{IpAddr, TcpListener};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Request, Response};
-use kvorum_consensus::{Clock, MinRate};
-use kvorum_disk::{Disk, FaultyDisk};
+use kvorum_disk::FaultyDisk;
 use kvorum_heap::Heap;
-use kvorum_peer::{PeerCuts, clock};
 use tonic::body::Body;
 use tonic::server::NamedService;
 use tower::Service;
@@ -58,24 +56,6 @@ impl Builder {
         self
     }
 
-    /// Uses another clock than the machine's. `elapsed` returns the time since some fixed moment and never goes back.
-    /// This clock measures how long requests have waited, lease deadlines, the age of the last quorum contact and the
-    /// age of views; elections and heartbeats follow the machine's timers.
-    ///
-    /// Auto-compaction follows this clock too, and reads it at least four times a second. If the clock jumps forward, writes that
-    /// arrive before the next reading count as made before the jump, so their history may be compacted at once.
-    pub fn clock(mut self, elapsed: impl Fn() -> Duration + Send + Sync + 'static) -> Builder {
-        self.spec.clock = Clock::new(elapsed);
-        self.spec.has_custom_clock = true;
-        self
-    }
-
-    /// Uses another wall clock than the machine's for the times of changes. It may jump.
-    pub fn wall_clock(mut self, now: impl Fn() -> SystemTime + Send + Sync + 'static) -> Builder {
-        self.spec.wall_clock = clock::wall(now);
-        self
-    }
-
     /// The data directory. Created if it is missing; no other process may use it.
     pub fn data_dir(mut self, dir: impl Into<PathBuf>) -> Builder {
         self.spec.config.storage.data_dir = dir.into();
@@ -95,13 +75,6 @@ impl Builder {
         self.disk(disk).data_dir("/memory")
     }
 
-    /// Reads and writes through `disk` instead of the machine's disk. The member then keeps no catalog.
-    pub fn disk(mut self, disk: Arc<dyn Disk>) -> Builder {
-        self.spec.disk = Some(disk);
-        self.spec.has_real_files = false;
-        self
-    }
-
     /// Sizes for a kind of machine: caches, threads, log segments and the allocator. Replaces those that were set
     /// before; later calls for single sizes win.
     pub fn profile(mut self, profile: Profile) -> Builder {
@@ -114,12 +87,6 @@ impl Builder {
             profile.memory().overlaid(&self.spec.config.resources.memory);
         self.spec.config.resources.profile = profile;
         self.spec.sizes = sizes;
-        self
-    }
-
-    /// Segment and cache sizes of the write-ahead log.
-    pub fn wal_options(mut self, options: kvorum_wal::Options) -> Builder {
-        self.spec.wal = options;
         self
     }
 
@@ -359,20 +326,13 @@ impl Builder {
         self
     }
 
-    /// Minimum number of log bytes between two checkpoints.
-    pub fn checkpoint_bytes(mut self, bytes: u64) -> Builder {
-        self.spec.checkpoint_bytes = bytes;
-        self
-    }
-
     /// Limits on client requests.
     pub fn limits(mut self, limits: Limits) -> Builder {
         self.spec.config.clients.limits = limits;
         self
     }
 
-    /// Idle time after which a watcher that asked for progress notifications gets one: at least
-    /// [`WATCH_PROGRESS_INTERVAL_MIN`].
+    /// Idle time after which a watcher that asked for progress notifications gets one: at least 100 ms.
     pub fn watch_progress_notify_interval(mut self, interval: Duration) -> Builder {
         self.spec.config.clients.watch_progress_notify_interval =
             interval.max(WATCH_PROGRESS_INTERVAL_MIN);
@@ -419,7 +379,7 @@ impl Builder {
     }
 
     /// Interval at which the leader writes the remaining TTL of leases to the log, so that the next leader need not
-    /// give every lease its full TTL again: at least [`LEASE_CHECKPOINT_INTERVAL_MIN`].
+    /// give every lease its full TTL again: at least 1 s.
     pub fn lease_checkpoint_interval(mut self, interval: Duration) -> Builder {
         self.spec.config.raft.lease_checkpoint_interval =
             interval.max(LEASE_CHECKPOINT_INTERVAL_MIN);
@@ -430,13 +390,6 @@ impl Builder {
     /// only open files and memory limit them.
     pub fn connections_max(mut self, connections: usize) -> Builder {
         self.spec.connections_max = connections;
-        self
-    }
-
-    /// Minimum rate at which a client must read a backup, or the backup is aborted. Default: 64 KiB a second, measured
-    /// over 30 seconds.
-    pub fn backup_rate_min(mut self, bytes_per_second: u64, window: Duration) -> Builder {
-        self.spec.backup_rate = MinRate { bytes_per_second, window };
         self
     }
 
@@ -492,34 +445,6 @@ impl Builder {
     /// Prefix of the member's thread names. The system shows the first fifteen bytes of a name.
     pub fn thread_name_prefix(mut self, prefix: impl Into<String>) -> Builder {
         self.spec.thread_name_prefix = prefix.into();
-        self
-    }
-
-    /// Lets a test set the sizes of the store's batches, segments and caches.
-    #[doc(hidden)]
-    pub fn store_options(mut self, options: kvorum_mvcc::Config) -> Builder {
-        self.spec.mvcc = options;
-        self
-    }
-
-    /// Lets a test cut the member off from its peers.
-    #[doc(hidden)]
-    pub fn peer_cuts(mut self, cuts: PeerCuts) -> Builder {
-        self.spec.cuts = Some(cuts);
-        self
-    }
-
-    /// Lets a test supply the location of a witness.
-    #[doc(hidden)]
-    pub fn witness_store(mut self, store: Arc<dyn kvorum_witness::Store>) -> Builder {
-        self.spec.witness = Some(store);
-        self
-    }
-
-    /// Puts something between the member and the disk that is set up so far.
-    #[doc(hidden)]
-    pub fn map_disk(mut self, map: impl FnOnce(Arc<dyn Disk>) -> Arc<dyn Disk>) -> Builder {
-        self.spec.disk = Some(map(self.spec.open_disk()));
         self
     }
 }

@@ -5,4 +5,5 @@
 pub(crate) mod builder;
 pub(crate) mod cluster;
 pub mod fuzz;
+mod hooks;
 pub(crate) mod server;

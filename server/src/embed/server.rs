@@ -5,13 +5,10 @@ use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::thread::{self, JoinHandle};
 
-use kvorum_consensus::{ProposeError, SnapshotTraffic, Status};
-use kvorum_mvcc::StoreReader;
+use kvorum_consensus::{SnapshotTraffic, Status};
 use kvorum_peer::CoreMember;
-use kvorum_proto::entry::{CommandKind, RaiseLevel};
 use kvorum_proto::peer::WitnessState;
 use kvorum_types::MemberId;
-use prost::Message;
 use tokio::sync::{oneshot, watch};
 
 use super::builder::Builder;
@@ -33,7 +30,7 @@ type Outcome = Option<Result<(), FatalError>>;
 ///   thread that writes the log or the store keeps the lock on the data directory for as long as it lives, so that nobody
 ///   else writes there.
 pub struct Server {
-    started: Started,
+    pub(super) started: Started,
     thread: CoreThread,
 }
 
@@ -146,12 +143,12 @@ impl Server {
 
     /// The newest revision that this member has applied. Other members may be ahead of it.
     pub fn revision(&self) -> i64 {
-        self.store().revision()
+        self.consensus().reader().store().revision()
     }
 
     /// The revision of the last compaction that this member has applied; `None` before the first.
     pub fn compact_revision(&self) -> Option<i64> {
-        Some(self.store().compact_revision()).filter(|revision| *revision >= 0)
+        Some(self.consensus().reader().store().compact_revision()).filter(|revision| *revision >= 0)
     }
 
     /// The cluster version, which says which releases of kvorum can be members.
@@ -237,6 +234,7 @@ impl Server {
 
     /// Begins to stop the member at once, without notice to its cluster. [`Server::wait`] waits for its end, and so does
     /// dropping the handle. With several members, their shutdowns run at the same time.
+    #[doc(hidden)]
     pub fn begin_stop(&self) {
         self.thread.stop.send_replace(Stop::Now);
     }
@@ -253,35 +251,6 @@ impl Server {
             is_new
         });
         self.wait().await
-    }
-}
-
-/// Controls for tests that run members in their own process.
-impl Server {
-    /// The member's store, for tests that corrupt its files.
-    #[doc(hidden)]
-    pub fn store(&self) -> &StoreReader {
-        self.consensus().reader().store()
-    }
-
-    /// Raises the cluster version. No request of a client does that and nothing else.
-    #[doc(hidden)]
-    pub async fn raise_cluster_version(&self, version: u32) -> Result<(), ProposeError> {
-        let request = RaiseLevel { level: version, ..RaiseLevel::default() }.encode_to_vec();
-        self.consensus().propose(CommandKind::RaiseLevel, request.into()).await.map(drop)
-    }
-
-    /// Holds the member's threads still until [`Server::resume`], as SIGSTOP does with a process: its sockets stay open,
-    /// and nobody gets an answer.
-    #[doc(hidden)]
-    pub fn pause(&self) {
-        self.started.pause.hold_threads();
-    }
-
-    /// Undoes [`Server::pause`]. Dropping the member does so too.
-    #[doc(hidden)]
-    pub fn resume(&self) {
-        self.started.pause.release_threads();
     }
 }
 

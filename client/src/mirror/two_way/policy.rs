@@ -21,6 +21,7 @@ pub struct Conflict<'a> {
 
 /// The state that both clusters get after a conflict.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Choice {
     /// That of the first cluster.
     First,

@@ -67,25 +67,24 @@ impl Autopilot {
 
 /// The part that a member plays in its cluster.
 #[derive(Clone, Debug, Eq, PartialEq)]
-#[non_exhaustive]
-pub struct Role {
+pub(crate) struct Role {
     /// `None`: an operator manages the members.
-    pub autopilot: Option<Autopilot>,
+    pub(crate) autopilot: Option<Autopilot>,
     /// Of the voters that keep up, one with the highest priority leads. With 0 this member leads only if no other can.
-    pub leader_priority: u32,
+    pub(crate) leader_priority: u32,
     /// True for a member that never votes, and serves all requests.
-    pub is_observer: bool,
+    pub(crate) is_observer: bool,
     /// The location of a witness, which votes beside an even number of voters. It has the form and the credentials of a
     /// backup location.
-    pub witness_url: Option<String>,
+    pub(crate) witness_url: Option<String>,
     /// Its zone. The doctor and the autopilot keep those of the voters apart.
-    pub zone: Option<String>,
+    pub(crate) zone: Option<String>,
     /// The machine that runs it, for the same purpose.
-    pub node: Option<String>,
+    pub(crate) node: Option<String>,
     /// True if a missing zone is read from the label of that node in Kubernetes.
-    pub reads_zone_from_node: bool,
+    pub(crate) reads_zone_from_node: bool,
     /// The directory with the credentials for the API server of Kubernetes.
-    pub service_account_dir: PathBuf,
+    pub(crate) service_account_dir: PathBuf,
 }
 
 impl Default for Role {

@@ -77,6 +77,7 @@ impl BootstrapConfig {
 
 /// The origin of a member without a log.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[non_exhaustive]
 pub enum ClusterState {
     /// The member is one of the initial members of a new cluster.
     New,

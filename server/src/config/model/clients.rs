@@ -6,10 +6,10 @@ use crate::config::error::ConfigError;
 use crate::config::flags::settings::{Diagnostics, Settings};
 
 /// Default interval between progress notifications, as in etcd.
-pub const WATCH_PROGRESS_INTERVAL: Duration = Duration::from_secs(10 * 60);
+const WATCH_PROGRESS_INTERVAL: Duration = Duration::from_secs(10 * 60);
 
 /// Minimum interval between progress notifications.
-pub const WATCH_PROGRESS_INTERVAL_MIN: Duration = Duration::from_millis(100);
+pub(crate) const WATCH_PROGRESS_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 const MESSAGE_OVERHEAD_BYTES: usize = 512 * 1024;
 

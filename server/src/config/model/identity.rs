@@ -12,7 +12,11 @@ const RESTORED: &str = "restored from a backup";
 /// - The order of `peer_urls` does not matter.
 /// - `joined_at`, in seconds since 1970, distinguishes a member that joins later from an earlier one at the same
 ///   address; an initial member has none.
-pub fn member_id<U: AsRef<str>>(peer_urls: &[U], token: &str, joined_at: Option<u64>) -> MemberId {
+pub(crate) fn member_id<U: AsRef<str>>(
+    peer_urls: &[U],
+    token: &str,
+    joined_at: Option<u64>,
+) -> MemberId {
     let mut urls: Vec<&str> = peer_urls.iter().map(AsRef::as_ref).collect();
     urls.sort_unstable();
     let mut hash = Sha1::new();
@@ -27,7 +31,7 @@ pub fn member_id<U: AsRef<str>>(peer_urls: &[U], token: &str, joined_at: Option<
 }
 
 /// The id of the cluster whose initial members are `members`, in any order.
-pub fn cluster_id(members: &[MemberId]) -> ClusterId {
+pub(crate) fn cluster_id(members: &[MemberId]) -> ClusterId {
     let mut members = members.to_vec();
     members.sort_unstable();
     let mut hash = Sha1::new();
@@ -43,7 +47,7 @@ pub fn cluster_id(members: &[MemberId]) -> ClusterId {
 /// - It differs from `bootstrapped`, which may be the id of the cluster that was backed up: the old and the new members must
 ///   not talk to each other. etcd relies on a different token for that.
 /// - It is the same on all members restored from the same state.
-pub fn restored_cluster_id(bootstrapped: ClusterId, marks: &[u64]) -> ClusterId {
+pub(crate) fn restored_cluster_id(bootstrapped: ClusterId, marks: &[u64]) -> ClusterId {
     let mut hash = Sha1::new();
     hash.update(RESTORED);
     hash.update(bootstrapped.0.to_be_bytes());

@@ -19,7 +19,7 @@ pub struct InitialCluster {
 
 impl InitialCluster {
     /// A cluster with a single member.
-    pub fn of_one(name: &str, peer_urls: Vec<ServerUrl>) -> InitialCluster {
+    pub(crate) fn of_one(name: &str, peer_urls: Vec<ServerUrl>) -> InitialCluster {
         InitialCluster { members: BTreeMap::from([(name.to_owned(), peer_urls)]) }
     }
 
@@ -29,16 +29,17 @@ impl InitialCluster {
     }
 
     /// Names and peer URLs of the members, sorted by name.
-    pub fn members(&self) -> impl Iterator<Item = (&str, &[ServerUrl])> {
+    pub(crate) fn members(&self) -> impl Iterator<Item = (&str, &[ServerUrl])> {
         self.members.iter().map(|(name, urls)| (name.as_str(), urls.as_slice()))
     }
 
     /// The peer URLs of the member with this name.
-    pub fn urls_of(&self, name: &str) -> Option<&[ServerUrl]> {
+    pub(crate) fn urls_of(&self, name: &str) -> Option<&[ServerUrl]> {
         self.members.get(name).map(Vec::as_slice)
     }
 
     /// The id of each member, by name.
+    #[doc(hidden)]
     pub fn member_ids(&self, token: &str) -> BTreeMap<String, MemberId> {
         let id = |urls: &[ServerUrl]| {
             let urls: Vec<&str> = urls.iter().map(ServerUrl::as_str).collect();
@@ -48,7 +49,7 @@ impl InitialCluster {
     }
 
     /// The id of the cluster.
-    pub fn cluster_id(&self, token: &str) -> ClusterId {
+    pub(crate) fn cluster_id(&self, token: &str) -> ClusterId {
         let ids: Vec<MemberId> = self.member_ids(token).into_values().collect();
         cluster_id(&ids)
     }

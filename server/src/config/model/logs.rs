@@ -102,8 +102,7 @@ pub enum LogFormat {
 
 /// An output of the log.
 #[derive(Clone, Debug, Eq, PartialEq)]
-#[non_exhaustive]
-pub enum LogOutput {
+pub(crate) enum LogOutput {
     /// Standard error.
     Stderr,
     /// Standard output.

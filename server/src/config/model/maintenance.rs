@@ -8,7 +8,7 @@ use crate::config::flags::settings::Settings;
 use crate::config::flags::units::parse_time;
 
 /// Minimum age at which history may be compacted automatically.
-pub const AUTO_COMPACTION_AGE_MIN: Duration = Duration::from_secs(1);
+const AUTO_COMPACTION_AGE_MIN: Duration = Duration::from_secs(1);
 
 /// Default interval between checks for a new compaction, as in etcd.
 const COMPACT_HASH_CHECK_INTERVAL: Duration = Duration::from_secs(60);
@@ -43,10 +43,11 @@ impl Default for MaintenanceConfig {
 
 /// History that the leader compacts automatically.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[non_exhaustive]
 pub enum AutoCompaction {
     /// No automatic compaction.
     Off,
-    /// Revisions older than this; at least [`AUTO_COMPACTION_AGE_MIN`].
+    /// Revisions older than this; at least a second.
     Periodic(Duration),
     /// All but this many of the newest revisions; above 0.
     Revisions(i64),

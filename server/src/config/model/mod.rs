@@ -14,7 +14,7 @@ pub(super) mod external;
 pub(super) mod feature_gates;
 mod features;
 pub(super) mod gateway;
-pub mod identity;
+pub(crate) mod identity;
 pub(super) mod initial_cluster;
 pub(super) mod logs;
 pub(super) mod maintenance;

@@ -8,10 +8,10 @@ use crate::config::flags::table::LEASE_CHECKPOINT;
 use crate::config::flags::units::parse_time;
 
 /// Default interval between two checkpoints of a lease's remaining TTL, as in etcd.
-pub const LEASE_CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5 * 60);
+const LEASE_CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5 * 60);
 
 /// Minimum interval between two checkpoints of a lease's remaining TTL, which is counted in seconds.
-pub const LEASE_CHECKPOINT_INTERVAL_MIN: Duration = Duration::from_secs(1);
+pub(crate) const LEASE_CHECKPOINT_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 const ELECTION_TIMEOUT_MS_MAX: u64 = 50_000;
 const HEARTBEATS_PER_ELECTION_MIN: u64 = 5;

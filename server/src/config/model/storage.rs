@@ -8,7 +8,7 @@ use crate::config::flags::units::parse_bytes;
 use crate::config::program::Program;
 
 /// Default quota, as in etcd.
-pub const QUOTA_BACKEND_BYTES: u64 = 2 * 1024 * 1024 * 1024;
+const QUOTA_BACKEND_BYTES: u64 = 2 * 1024 * 1024 * 1024;
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) struct StorageConfig {

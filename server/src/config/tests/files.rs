@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
+use crate::config::model::logs::LogLevel;
 use crate::config::*;
 
 /// The sample file of etcd's repository in the values that matter here, with what kvorum lacks turned off.

@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::config::model::logs::{LogLevel, LogOptions};
 use crate::config::*;
 
 pub(crate) type Environment<'a> = &'a [(&'a str, &'a str)];

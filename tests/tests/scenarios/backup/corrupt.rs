@@ -11,6 +11,7 @@ use kvorum_disk::RealDisk;
 use kvorum_machine::{BackupCheck, BackupFile, Bootstrap, Checkpoints, MemberSeed};
 use kvorum_proto::api::etcdserverpb as pb;
 use kvorum_server::config::CorruptionChecks;
+use kvorum_server::config::InitialCluster;
 use kvorum_server::{Builder, CorruptionStats};
 use kvorum_tests::{Cluster, Endpoint, eventually, executable};
 use tempfile::TempDir;
@@ -73,9 +74,11 @@ fn corrupt(cluster: &Cluster, member: usize, backup: &Path) {
     let token = token(cluster);
     let seeds = (0..cluster.len()).map(|member| {
         let url = cluster.peer_url(member);
+        let name = format!("m{member}");
+        let listed = InitialCluster::new([(name.clone(), vec![url.parse().unwrap()])]);
         MemberSeed {
-            id: kvorum_server::config::identity::member_id(&[&url], &token, None),
-            name: format!("m{member}"),
+            id: listed.member_ids(&token)[&name],
+            name,
             peer_urls: vec![url],
             is_learner: false,
         }

@@ -42,6 +42,7 @@ impl Heard {
             }
             Event::Put { kv, .. } => self.changes.push((revision, kv.key.clone(), false)),
             Event::Deleted { kv, .. } => self.changes.push((revision, kv.key.clone(), true)),
+            other => panic!("unexpected {other:?}"),
         }
     }
 

@@ -29,6 +29,7 @@ async fn json_values_are_read_written_and_watched() {
         received.push(match changes.next().await.unwrap() {
             Ok(Change::Put(entry)) => format!("{:?}", entry.value),
             Ok(Change::Deleted { key, .. }) => format!("no {}", String::from_utf8_lossy(&key)),
+            Ok(other) => panic!("unexpected {other:?}"),
             Err(error) => error.to_string().split(": ").next().unwrap().to_owned(),
         });
     }

@@ -199,6 +199,7 @@ async fn serializable_reads_see_one_revision_even_in_a_failed_attempt() {
             Isolation::SerializableSnapshot | Isolation::Serializable => (2, "old"),
             Isolation::RepeatableReads => (2, "new"),
             Isolation::ReadCommitted => (1, "new"),
+            other => panic!("no expectation for {other:?}"),
         };
         assert_eq!((done.attempts, seen[0].0.as_ref()), (attempts, &b"old"[..]), "{isolation:?}");
         assert_eq!(seen[0].1, first, "{isolation:?}");

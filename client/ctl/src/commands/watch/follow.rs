@@ -48,7 +48,7 @@ fn print(out: &mut dyn Write, printer: Printer, update: WatchUpdate) -> Result<V
         }
         UpdateKind::StateBegins => writeln!(text, "state begins: {revision}")?,
         UpdateKind::StateComplete => writeln!(text, "state complete: {revision}")?,
-        UpdateKind::Changes | UpdateKind::State => {}
+        _ => {}
     }
     let answer =
         WatchResponse { header: Some(update.header), events: update.events, ..Default::default() };

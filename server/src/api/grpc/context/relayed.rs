@@ -332,7 +332,7 @@ impl Failure {
         };
         match class {
             Class::Repeatable if error.code() == Code::Unavailable => Failure::Unapplied(error),
-            Class::Repeatable | Class::Once => Failure::Final(error),
+            _ => Failure::Final(error),
         }
     }
 }
