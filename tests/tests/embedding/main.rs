@@ -2,6 +2,7 @@
 
 mod cluster;
 mod leftovers;
+mod manual;
 mod many;
 mod observed;
 mod services;

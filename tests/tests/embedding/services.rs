@@ -20,7 +20,7 @@ type Codec = ProstCodec<String, String>;
 
 /// A service as tonic generates it. It panics when it is told to.
 #[derive(Clone)]
-struct Echo;
+pub struct Echo;
 
 struct Say;
 
@@ -78,7 +78,7 @@ impl ServerStreamingService<String> for Repeat {
     }
 }
 
-async fn say(endpoint: &Endpoint, text: &str) -> Result<String, Status> {
+pub async fn say(endpoint: &Endpoint, text: &str) -> Result<String, Status> {
     let mut grpc = client::Grpc::new(endpoint.channel());
     grpc.ready().await.unwrap();
     let path = PathAndQuery::from_static(SAY);

@@ -11,17 +11,6 @@ use crate::first_light::leaderless::leave_alone;
 /// The number of attempts to pause a leader until one answers the read that waits for it.
 const PAUSES_MAX: usize = 10;
 
-/// The example in `docs/develop/embedding.md`.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_value_outlives_the_leader() {
-    let mut cluster = Cluster::of(3).start().await;
-    let client = cluster.client();
-    client.put("greeting", "hello").await.unwrap();
-    let leader = cluster.leader().await;
-    cluster.kill(leader);
-    assert_eq!(client.get("greeting").await.unwrap().unwrap().value, "hello");
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn a_read_after_the_leader_was_killed_sees_every_write_before() {
     let mut cluster = Cluster::of(3).as_processes().start().await;
