@@ -182,12 +182,12 @@ pub use self::environment::{
 };
 pub use self::health::{ClusterClock, ClusterTime};
 pub use self::leases::TimeToLive;
-pub use self::member::lifecycle::{
+pub use self::member::offline::{Bootstrap, BootstrapError, bootstrap_member, salvage};
+pub use self::member::{
     BackupWait, Directory, Fact, ForgetError, Host, Identity, Inspection, Lobby, MisplacedLog,
     NotStarted, StartSettings, clear_member_dir, has_member_data, is_cured_by_restart,
     last_wal_dir, remove_log_files, remove_member_files, start_member,
 };
-pub use self::member::offline::{Bootstrap, BootstrapError, bootstrap_member, salvage};
 pub use self::member::{
     DiskCheck, DiskWatch, Disks, Member, PROGRESS_CHECK_TIME_MAX, prefix_limit,
 };

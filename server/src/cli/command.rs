@@ -35,8 +35,8 @@ use crate::config::{
 use crate::embed::builder::Builder;
 use crate::embed::server::Server;
 use crate::limits::memory;
+use crate::member::core_thread::STOP_TIME_MAX;
 use crate::member::error::FatalError;
-use crate::member::lifecycle::STOP_TIME_MAX;
 use crate::migration::live::MigrateError;
 use crate::migration::relay::Relay;
 use crate::migration::{live, replace_etcd};

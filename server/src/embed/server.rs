@@ -13,8 +13,8 @@ use tokio::sync::{oneshot, watch};
 
 use super::builder::Builder;
 use crate::config::{ConfigError, GivenPorts};
+use crate::member::core_thread::{self, Started, Stop};
 use crate::member::error::{FatalError, StartError};
-use crate::member::lifecycle::{self, Started, Stop};
 use crate::member::spec::MemberSpec;
 use crate::tasks::corruption::CorruptionStats;
 use crate::telemetry::metrics::MetricsError;
@@ -104,7 +104,7 @@ impl Server {
         let logs = spec.logs.clone();
         let run = move || {
             let _logs = logs.on_thread();
-            let run = AssertUnwindSafe(|| lifecycle::run(spec, started, stop_asked));
+            let run = AssertUnwindSafe(|| core_thread::run(spec, started, stop_asked));
             let result = catch_unwind(run).unwrap_or_else(|panic| Err(panicked(&*panic)));
             ended.send_replace(Some(result));
         };

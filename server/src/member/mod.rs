@@ -8,18 +8,18 @@
 //! | open the data, and start the threads | [`open_member`], [`build`], [`workers`] |
 //! | tell it where it runs | [`deployment`], [`kubernetes`] |
 //!
-//! [`lifecycle`] takes these steps, and those of the shutdown.
+//! [`core_thread`] takes these steps, and those of the shutdown.
 //!
 //! It may use `api`, `migration`, `net`, `telemetry`, `tasks`, `limits`, `storage` and `config`.
 
 #[cfg_attr(not(feature = "backup"), path = "backups/disabled.rs")]
 mod backups;
 mod build;
+pub(crate) mod core_thread;
 mod deployment;
 pub(crate) mod error;
 pub(crate) mod join;
 mod kubernetes;
-pub(crate) mod lifecycle;
 mod open_member;
 mod open_ports;
 pub(crate) mod pause;

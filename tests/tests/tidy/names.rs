@@ -51,7 +51,7 @@ const PARSING_FILES: &[&str] = &[
     "crates/backup/src/current/stored.rs",
     "crates/catalog/src/database.rs",
     "crates/catalog/src/rows.rs",
-    "crates/consensus/src/member/lifecycle/files/formats.rs",
+    "crates/consensus/src/member/files/formats.rs",
     "crates/consensus/src/peers/messages/codec.rs",
     "crates/consensus/src/peers/messages/compression.rs",
     "crates/etcd-data/src/bolt.rs",

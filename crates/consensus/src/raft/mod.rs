@@ -64,7 +64,7 @@ pub(crate) struct RaftMember<E: Environment> {
     pub(crate) stop: Arc<Stop>,
     /// True once this member answers leaders and candidates. A member with an unused log waits until its peers have
     /// recorded this start as its first: otherwise it might contradict a vote or an acknowledgement that it has lost
-    /// (`member::lifecycle::running::first_start`). Any other waits until its peers have confirmed that they know nothing newer of it
-    /// (`member::lifecycle::running::restart`). One that is forced to form a cluster of its own waits until it has.
+    /// (`member::admission::first_start`). Any other waits until its peers have confirmed that they know nothing newer of it
+    /// (`member::admission::restart`). One that is forced to form a cluster of its own waits until it has.
     pub(crate) admitted: watch::Sender<bool>,
 }

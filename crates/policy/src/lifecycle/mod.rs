@@ -5,7 +5,7 @@
 //! asks its peers before it votes, and its directory records what it has learned.
 //!
 //! [`State`] is what the directory says. [`decide`] takes that state, the [`Flags`] and an [`Event`], which holds the peers'
-//! answers and the time, and returns the next [`Action`]. `consensus/src/member/lifecycle` reads the files, asks the peers, and
+//! answers and the time, and returns the next [`Action`]. `consensus/src/member` reads the files, asks the peers, and
 //! carries the actions out.
 //!
 //! ```text

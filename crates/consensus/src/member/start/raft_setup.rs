@@ -9,9 +9,9 @@ use openraft::{Config, Raft, SnapshotPolicy};
 use tokio::sync::{Notify, watch};
 
 use super::assembly::BaseComponents;
+use super::replay;
+use super::startup_workers::StartupWorkers;
 use crate::environment::{Environment, MemberSetup, Settings, StartError, disk_error};
-use crate::member::replay;
-use crate::member::startup_workers::StartupWorkers;
 use crate::peers::messages::{Entry, Payload, vote_from_log};
 use crate::peers::{Addresses, Handshaker, OwnHistory, PeerList, Peers};
 use crate::raft::adapters::{

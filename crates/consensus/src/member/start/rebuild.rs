@@ -19,13 +19,14 @@ use kvorum_proto::peer::greeting::Refusal;
 use kvorum_types::{MemberId, Position};
 use kvorum_wal::Log;
 
+use super::open;
+use super::replay;
+use super::startup_workers::StartupWorkers;
 use crate::environment::{
     Channel, Clock, Environment, FatalError, MemberSetup, Notifier, PipeRx, PipeTx, Settings,
     StartError, Stop, Transport, disk_error,
 };
-use crate::member::lifecycle::{Directory, open};
-use crate::member::replay;
-use crate::member::startup_workers::StartupWorkers;
+use crate::member::files::Directory;
 use crate::peers::messages::{Entry, Membership, Payload, membership};
 use crate::peers::{History, PeerList, StatelessRx, refusal_in};
 use crate::storage::{Incoming, Transfers, checkpoints, refuse, snapshot_receive};

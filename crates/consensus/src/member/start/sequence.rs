@@ -18,22 +18,22 @@ use kvorum_types::Position;
 use kvorum_wal::{Log, Wal};
 
 use super::assembly::{BaseComponents, assemble};
+use super::force::{make_only_member, pending_force_entry};
+use super::open::{self, OpenLog};
 use super::raft_setup::build_raft;
 use super::rebuild;
+use super::replay::{self, Replayed};
+use super::startup_workers::StartupWorkers;
 use super::workers::build_workers;
 use crate::environment::{
     Clock, Environment, FatalError, MemberSetup, Settings, StartError, Stop, Transport, Workers,
     disk_error, random,
 };
+use crate::member::admission::{Lifecycle, Saver};
 use crate::member::background::{store_step, tasks};
 use crate::member::components::{Components, Notifiers};
-use crate::member::lifecycle::Directory;
-use crate::member::lifecycle::force::{make_only_member, pending_force_entry};
-use crate::member::lifecycle::open::{self, OpenLog};
-use crate::member::lifecycle::running::{Lifecycle, Saver};
+use crate::member::files::Directory;
 use crate::member::offline;
-use crate::member::replay::{self, Replayed};
-use crate::member::startup_workers::StartupWorkers;
 use crate::snapshots::Retention;
 use crate::storage::{ApplierHandle, checkpoints};
 use crate::writes::Proposals;

@@ -7,6 +7,7 @@ use kvorum_mvcc::Maintainer;
 use kvorum_types::Position;
 use kvorum_wal::Log;
 
+use super::startup_workers::StartupWorkers;
 use crate::environment::{
     CHECKPOINT_WORKER, CommandTimer, Environment, FatalError, LOG_WRITER, Notifier, OnHang, Step,
     Worker, Workers,
@@ -14,7 +15,6 @@ use crate::environment::{
 use crate::member::background::store_step::StoreStep;
 use crate::member::background::worker_steps::WorkerSteps;
 use crate::member::components::Components;
-use crate::member::startup_workers::StartupWorkers;
 use crate::reads::Reads;
 use crate::snapshots::{Snapshots, retention};
 use crate::storage::reclaim::Reclaimer;

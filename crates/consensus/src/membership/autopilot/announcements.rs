@@ -6,7 +6,7 @@
 //!
 //! | at the URL is | result |
 //! |---|---|
-//! | an empty member | It takes part in no bootstrap, and knows where to ask (`member::lifecycle::starting`) |
+//! | an empty member | It takes part in no bootstrap, and knows where to ask (`member::start::search`) |
 //! | a member whose id this one does not know | It says whether this member was removed. No other connection can, because a member accepts only calls to its own id |
 //!
 //! An announcement needs the proof of a join, so a cluster with another token or secret may take an address over.

@@ -10,7 +10,7 @@
 //! | `announcements` | every member | makes the cluster known where no member answers |
 //! | `attempt` | the members of an automatic restore | asks the peers whether the restore can be completed |
 //!
-//! The joining member's side is `member::lifecycle::starting`. Every decision is an ordinary change of the members, so it needs a quorum.
+//! The joining member's side is `member::start::search`. Every decision is an ordinary change of the members, so it needs a quorum.
 //! It is made from the current list, and nothing is left to finish for the next leader: a voter is removed in the same entry that
 //! lists its successor as a voter.
 

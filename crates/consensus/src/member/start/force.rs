@@ -26,9 +26,9 @@ use kvorum_wal::{Log, LogEntry, Vote};
 use openraft::entry::RaftEntry;
 use prost::Message;
 
+use super::replay;
+use super::startup_workers::StartupWorkers;
 use crate::environment::{Settings, StartError, disk_error};
-use crate::member::replay;
-use crate::member::startup_workers::StartupWorkers;
 use crate::membership::{MemberChange, reconfigure};
 use crate::peers::messages::{
     ENTRY_BLANK, ENTRY_COMMANDS, ENTRY_MEMBERSHIP, Entry, Membership, Node, Payload, codec,

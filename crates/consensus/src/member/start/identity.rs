@@ -17,8 +17,8 @@ use super::host::{Host, Identity, NotStarted, StartSettings};
 use super::lobby::Lobby;
 use super::search::{Searcher, log_failed_restore};
 use crate::environment::{Autopilot, Decision, Runtime, StartError, disk_error};
-use crate::member::lifecycle::files::formats::{ID, KNOWN_URLS, MEMBERS_WITH_DATA};
-use crate::member::lifecycle::files::{Directory, Found, state_after_failed_start};
+use crate::member::files::formats::{ID, KNOWN_URLS, MEMBERS_WITH_DATA};
+use crate::member::files::{Directory, Found, state_after_failed_start};
 use crate::membership::autopilot::KnownUrls;
 
 /// Starts the member in `directory`. With autopilot that takes until its peers agree on its id, which may be forever.

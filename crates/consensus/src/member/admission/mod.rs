@@ -1,4 +1,4 @@
-//! The second half of the life cycle: an open member asks its peers before it votes, and exits if they refuse it.
+//! The admission of a member that has started: it asks its peers before it votes, and exits if they refuse it.
 //!
 //! | module | gathers the facts for |
 //! |---|---|

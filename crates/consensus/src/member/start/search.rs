@@ -16,8 +16,8 @@ use kvorum_types::MemberId;
 use super::host::{BackupWait, Host};
 use super::lobby::Lobby;
 use crate::environment::{Autopilot, Clock, Runtime, random};
-use crate::member::lifecycle::files::formats::{ID, MEMBERS_WITH_DATA};
-use crate::member::lifecycle::files::{Directory, Found};
+use crate::member::files::formats::{ID, MEMBERS_WITH_DATA};
+use crate::member::files::{Directory, Found};
 use crate::membership::autopilot::orchestrator::ask_repeatedly;
 
 /// The number of requests to each peer in an election timeout.

@@ -9,7 +9,7 @@ use openraft::async_runtime::Select2;
 
 use super::Lifecycle;
 use crate::environment::{Environment, FatalError};
-use crate::member::lifecycle::files::formats::{OUTDATED, UNUSABLE};
+use crate::member::files::formats::{OUTDATED, UNUSABLE};
 
 /// The interval for checking whether all requests for changes of members are answered.
 const ANSWER_INTERVAL: Duration = Duration::from_millis(5);

@@ -6,7 +6,7 @@ use kvorum_policy::lifecycle::{Action, AttemptEnd, Event, Exit};
 
 use super::Lifecycle;
 use crate::environment::{Environment, FatalError};
-use crate::member::lifecycle::files::formats::RESTORING;
+use crate::member::files::formats::RESTORING;
 use crate::raft::TakeoverError;
 
 impl<E: Environment> Lifecycle<E> {

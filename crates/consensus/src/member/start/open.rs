@@ -9,13 +9,13 @@ use kvorum_policy::lifecycle::State;
 use kvorum_types::MemberId;
 use kvorum_wal::Wal;
 
-use super::files::formats::{
+use crate::environment::{Environment, MemberSetup, Settings, StartError, disk_error, random};
+use crate::health::{StartRecords, Starts};
+use crate::member::files::formats::{
     FORCED_PEERS, ID, JOINED, KNOWN_URLS, LAST_MEMBERS, LIFECYCLE, MEMBERS_WITH_DATA, OUTDATED,
     REMOVED, RESTORING, STARTS, UNUSABLE, WAL_LOCATION,
 };
-use super::files::{Directory, Found};
-use crate::environment::{Environment, MemberSetup, Settings, StartError, disk_error, random};
-use crate::health::{StartRecords, Starts};
+use crate::member::files::{Directory, Found};
 use crate::member::offline;
 use crate::membership::autopilot::KnownUrls;
 use crate::peers::PeerList;

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use super::refusals::forced_peers;
 use crate::environment::Environment;
-use crate::member::lifecycle::files::Directory;
-use crate::member::lifecycle::files::formats::{
+use crate::member::files::Directory;
+use crate::member::files::formats::{
     FORCED_PEERS, Format, KNOWN_URLS, LIFECYCLE, RESTORING, Record, STARTS, WITNESS,
 };
 use crate::membership::autopilot::{KnownUrls, Pilot};
