@@ -75,6 +75,20 @@ pub enum Change {
         /// The end of its range.
         range_end: Bytes,
     },
+    /// Gives a role a privilege. Changes nothing if the role has it already.
+    GrantPrivilege {
+        /// The role.
+        role: String,
+        /// The privilege.
+        privilege: Privilege,
+    },
+    /// Takes a privilege from a role.
+    RevokePrivilege {
+        /// The role.
+        role: String,
+        /// The privilege.
+        privilege: Privilege,
+    },
     /// Sets the key that signs tokens, if there is none yet.
     SetTokenKey {
         /// The key.
@@ -106,32 +120,13 @@ impl AuthState {
             Change::RevokePermission { role, key, range_end } => {
                 self.revoke(&role, &key, &range_end)
             }
+            Change::GrantPrivilege { role, privilege } => self.grant_privilege(&role, privilege),
+            Change::RevokePrivilege { role, privilege } => self.revoke_privilege(&role, privilege),
             Change::SetTokenKey { key } => {
                 self.token_key.get_or_insert(key);
                 Ok(())
             }
         }
-    }
-
-    /// Gives a role a privilege. Changes nothing if the role has it already.
-    ///
-    /// Privileges are no variants of [`Change`], because released programs can match that enum exhaustively.
-    pub fn grant_privilege(&mut self, role: &str, privilege: Privilege) -> Result<(), AuthError> {
-        let mut changed = self.copy_of_role(role)?;
-        if changed.privileges.insert(privilege) {
-            self.replace_role(role, changed);
-        }
-        Ok(())
-    }
-
-    /// Takes a privilege from a role.
-    pub fn revoke_privilege(&mut self, role: &str, privilege: Privilege) -> Result<(), AuthError> {
-        let mut changed = self.copy_of_role(role)?;
-        if !changed.privileges.remove(&privilege) {
-            return Err(AuthError::PermissionNotGranted);
-        }
-        self.replace_role(role, changed);
-        Ok(())
     }
 
     fn enable(&mut self) -> Result<(), AuthError> {
@@ -277,6 +272,23 @@ impl AuthState {
         let found = changed.permissions.iter().position(|one| one.is_for(key, range_end));
         let revoked = changed.permissions.remove(found.ok_or(AuthError::PermissionNotGranted)?);
         self.bytes = self.bytes.saturating_sub(revoked.bytes());
+        self.replace_role(role, changed);
+        Ok(())
+    }
+
+    fn grant_privilege(&mut self, role: &str, privilege: Privilege) -> Result<(), AuthError> {
+        let mut changed = self.copy_of_role(role)?;
+        if changed.privileges.insert(privilege) {
+            self.replace_role(role, changed);
+        }
+        Ok(())
+    }
+
+    fn revoke_privilege(&mut self, role: &str, privilege: Privilege) -> Result<(), AuthError> {
+        let mut changed = self.copy_of_role(role)?;
+        if !changed.privileges.remove(&privilege) {
+            return Err(AuthError::PermissionNotGranted);
+        }
         self.replace_role(role, changed);
         Ok(())
     }

@@ -12,6 +12,14 @@ fn add_user(name: &str) -> Change {
     Change::AddUser { name: name.to_owned(), password: Some(Secret::new(&b"hash"[..])) }
 }
 
+fn grant_privilege(role: &str, privilege: Privilege) -> Change {
+    Change::GrantPrivilege { role: role.to_owned(), privilege }
+}
+
+fn revoke_privilege(role: &str, privilege: Privilege) -> Change {
+    Change::RevokePrivilege { role: role.to_owned(), privilege }
+}
+
 fn add_role(name: &str) -> Change {
     Change::AddRole { name: name.to_owned() }
 }
@@ -390,13 +398,16 @@ fn a_privilege_belongs_to_the_users_of_its_role_and_ends_with_the_role() {
     let denied = Err(AuthError::PermissionDenied);
     assert_eq!(auth_state.check_privilege("root", Privilege::Backup), Ok(()));
     assert_eq!(auth_state.check_privilege("ada", Privilege::Backup), denied);
-    assert_eq!(auth_state.grant_privilege("typo", Privilege::Backup), Err(AuthError::UnknownRole));
-    let not_granted = auth_state.revoke_privilege("app", Privilege::Backup);
+    assert_eq!(
+        auth_state.apply(grant_privilege("typo", Privilege::Backup)),
+        Err(AuthError::UnknownRole)
+    );
+    let not_granted = auth_state.apply(revoke_privilege("app", Privilege::Backup));
     assert_eq!(not_granted, Err(AuthError::PermissionNotGranted));
 
     let revision = auth_state.revision();
     for _ in 0..2 {
-        auth_state.grant_privilege("app", Privilege::Backup).unwrap();
+        auth_state.apply(grant_privilege("app", Privilege::Backup)).unwrap();
         assert_eq!(auth_state.revision(), revision + 1);
     }
     auth_state.apply(grant("app", Access::Read, "k", "")).unwrap();
@@ -416,7 +427,7 @@ fn only_an_auth_state_with_privileges_has_format_version_2() {
     let mut auth_state = auth_state([add_role("r")]);
     assert_eq!(auth_state.encode().as_ref(), b"\x08\x01\x18\x02\x2a\x03\x0a\x01r");
     for privilege in Privilege::ALL {
-        auth_state.grant_privilege("r", privilege).unwrap();
+        auth_state.apply(grant_privilege("r", privilege)).unwrap();
     }
     let pinned = b"\x08\x02\x18\x05\x2a\x08\x0a\x01r\x1a\x03\x01\x02\x03";
     assert_eq!(auth_state.encode().as_ref(), pinned);

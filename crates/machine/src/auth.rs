@@ -170,10 +170,10 @@ fn apply_to(auth_state: &mut AuthState, encoded: EncodedChange) -> Result<(), Re
         }
         EncodedChange::TokenKey(key) => Change::SetTokenKey { key: secret(key) },
         EncodedChange::GrantPrivilege(AuthPrivilege { role, privilege }) => {
-            return Ok(auth_state.grant_privilege(&role, known(privilege)?)?);
+            Change::GrantPrivilege { role, privilege: known(privilege)? }
         }
         EncodedChange::RevokePrivilege(AuthPrivilege { role, privilege }) => {
-            return Ok(auth_state.revoke_privilege(&role, known(privilege)?)?);
+            Change::RevokePrivilege { role, privilege: known(privilege)? }
         }
     };
     Ok(auth_state.apply(change)?)

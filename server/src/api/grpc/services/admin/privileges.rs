@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kvorum_auth::Privilege;
+use kvorum_auth::{Change, Privilege};
 use kvorum_proto::admin::{
     GrantPrivilegeRequest, GrantPrivilegeResponse, ListPrivilegesRequest, ListPrivilegesResponse,
     RevokePrivilegeRequest, RevokePrivilegeResponse, RolePrivileges,
 };
 use kvorum_proto::entry::AuthPrivilege;
-use kvorum_proto::entry::auth_change::Change;
+use kvorum_proto::entry::auth_change::Change as EncodedChange;
 
 use crate::api::errors::CallError;
 use crate::api::grpc::call::Call;
@@ -23,9 +23,10 @@ pub(crate) async fn grant(call: Call<'_>) -> Result<Bytes, CallError> {
     let GrantPrivilegeRequest { role, privilege } = call.accept()?;
     let privilege = parse(&privilege)?;
     let auth_state = permitted_auth_state(&call)?;
-    Arc::unwrap_or_clone(auth_state).grant_privilege(&role, privilege)?;
+    Arc::unwrap_or_clone(auth_state)
+        .apply(Change::GrantPrivilege { role: role.clone(), privilege })?;
     let grant = AuthPrivilege { role, privilege: privilege.number() };
-    change(&call, Change::GrantPrivilege(grant)).await?;
+    change(&call, EncodedChange::GrantPrivilege(grant)).await?;
     frame(&GrantPrivilegeResponse {})
 }
 
@@ -33,9 +34,10 @@ pub(crate) async fn revoke(call: Call<'_>) -> Result<Bytes, CallError> {
     let RevokePrivilegeRequest { role, privilege } = call.accept()?;
     let privilege = parse(&privilege)?;
     let auth_state = permitted_auth_state(&call)?;
-    Arc::unwrap_or_clone(auth_state).revoke_privilege(&role, privilege)?;
+    Arc::unwrap_or_clone(auth_state)
+        .apply(Change::RevokePrivilege { role: role.clone(), privilege })?;
     let revoke = AuthPrivilege { role, privilege: privilege.number() };
-    change(&call, Change::RevokePrivilege(revoke)).await?;
+    change(&call, EncodedChange::RevokePrivilege(revoke)).await?;
     frame(&RevokePrivilegeResponse {})
 }
 
