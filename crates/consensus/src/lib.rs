@@ -174,11 +174,11 @@ pub use self::member::fuzz;
 pub use kvorum_policy::membership::tls_switch::TlsMode;
 
 pub use self::environment::{
-    Autopilot, Channel, Clock, DEFAULT_LEADER_PRIORITY, Decision, Direction, Environment,
-    EraseError, FatalError, InitialMember, LeaseError, Limits, MESSAGE_BYTES_MAX, MemberSetup,
-    Notifier, Observation, OtherCluster, PipeRx, PipeTx, ProposeError, ReadBarrierError, Removed,
-    RepeatLimit, Runtime, Settings, SnapshotSaved, StartError, Step, TokioRuntime, TransferError,
-    Transport, WallClock, WitnessSettings, Worker, Workers,
+    Autopilot, Channel, Clock, DEFAULT_LEADER_PRIORITY, Decision, Direction, Divergence,
+    Environment, EraseError, FatalError, InitialMember, LeaseError, Limits, MESSAGE_BYTES_MAX,
+    MemberSetup, Notifier, Observation, OtherCluster, PipeRx, PipeTx, ProposeError,
+    ReadBarrierError, Removed, RepeatLimit, Runtime, Settings, SnapshotSaved, StartError, Step,
+    TokioRuntime, TransferError, Transport, WallClock, WitnessSettings, Worker, Workers,
 };
 pub use self::health::{ClusterClock, ClusterTime};
 pub use self::leases::TimeToLive;

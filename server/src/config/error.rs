@@ -5,6 +5,7 @@ use kvorum_tls::ProtocolError;
 
 /// Error in the command line, the environment, or the configuration they describe.
 #[derive(Debug, Eq, PartialEq, thiserror::Error)]
+#[non_exhaustive]
 pub enum ConfigError {
     /// An argument that is neither a flag nor a subcommand.
     #[error("{0:?} is not a valid flag")]

@@ -11,7 +11,7 @@ use kvorum_peer::{CoreMember, JoinCredentials, PeerTransport, clock};
 use kvorum_pool::BufferPool;
 use tracing::warn;
 
-use super::error::{StartError, unusable};
+use super::error::{StartError, unusable, unusable_file};
 use super::open_member::Opened;
 use super::spec::{MemberSpec, Opening};
 use crate::api::audit::{AuditFile, AuditLog};
@@ -250,13 +250,13 @@ fn catalog_of(spec: &MemberSpec, dirs: &Dirs, metrics: &Metrics) -> Option<Catal
 
 fn load_jwt_keys(config: &MemberConfig) -> Result<JwtKeys, StartError> {
     JwtKeys::load(config)
-        .map_err(|KeyError { path, reason }| unusable(&path)(io::Error::other(reason)))
+        .map_err(|KeyError { path, reason }| unusable_file(&path)(io::Error::other(reason)))
 }
 
 fn open_audit_file(spec: &MemberSpec, metrics: &Metrics) -> Result<Option<AuditFile>, StartError> {
     let dropped = metrics.events.audit_lines_dropped.clone();
     let Some(options) = &spec.config.audit else { return Ok(None) };
-    AuditFile::open(options.clone(), dropped).map(Some).map_err(unusable(&options.file))
+    AuditFile::open(options.clone(), dropped).map(Some).map_err(unusable_file(&options.file))
 }
 
 /// Reads the secret with which a member proves that it may join. `None` without autopilot.
@@ -264,7 +264,7 @@ fn join_credentials(config: &MemberConfig) -> Result<Option<Arc<JoinCredentials>
     let Some(autopilot) = &config.role.autopilot else { return Ok(None) };
     let read = |path: &Path| {
         let secret = std::fs::read(path).and_then(|bytes| secret_in(&bytes));
-        secret.map_err(unusable(path))
+        secret.map_err(unusable_file(path))
     };
     let secret = autopilot.secret_file.as_deref().map(read).transpose()?;
     let token = config.bootstrap.initial_cluster_token.clone();

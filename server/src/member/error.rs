@@ -1,7 +1,10 @@
 //! Errors of a member's start, and errors that stop a running member.
 
+use std::error::Error;
 use std::io;
 use std::path::{Path, PathBuf};
+
+use kvorum_types::MemberId;
 
 use super::join::JoinError;
 use crate::config::ConfigError;
@@ -10,6 +13,7 @@ use crate::storage::dirs::DirsError;
 
 /// Error of a start. Nothing of the member is left running.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum StartError {
     /// The configuration contradicts itself.
     #[error(transparent)]
@@ -24,6 +28,33 @@ pub enum StartError {
         path: PathBuf,
         /// The I/O error.
         source: io::Error,
+    },
+    /// The data directory holds the data of an etcd, which may not or cannot be converted.
+    #[error("cannot use {path}: {source}")]
+    EtcdData {
+        /// The data directory.
+        path: PathBuf,
+        /// The reason.
+        source: Box<dyn Error + Send + Sync>,
+    },
+    /// A file that a setting names cannot be used: a key, a secret, a password, or the audit log.
+    #[error("cannot use {path}: {source}")]
+    SettingFile {
+        /// The file.
+        path: PathBuf,
+        /// The I/O error, or what is wrong with the content.
+        source: io::Error,
+    },
+    /// `--witness-url` names no location, or the credentials for that location are unusable.
+    #[error("cannot use --witness-url: {0}")]
+    WitnessUrl(#[source] Box<dyn Error + Send + Sync>),
+    /// A setting for backups is invalid: a location, its credentials, or the keys for encryption.
+    #[error("cannot use {flag}: {source}")]
+    BackupSetting {
+        /// The setting's flag, such as `--backup-url`.
+        flag: &'static str,
+        /// The reason.
+        source: Box<dyn Error + Send + Sync>,
     },
     /// Another process uses the data directory.
     #[error(transparent)]
@@ -43,10 +74,10 @@ pub enum StartError {
     #[error(transparent)]
     Member(#[from] kvorum_consensus::StartError),
     /// This member's data differs from other members' data.
-    #[error("found data inconsistency with peers: {others}")]
+    #[error("found data inconsistency with peers: {}", id_list(others))]
     Corrupt {
         /// The ids of the members that hold different data.
-        others: String,
+        others: Vec<MemberId>,
     },
     /// The memory settings are invalid or cannot be read.
     #[error(transparent)]
@@ -67,6 +98,7 @@ impl From<ListenError> for StartError {
 
 /// Error that stopped a running member. Writes acknowledged before it are safe; none is acknowledged after it.
 #[derive(Clone, Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum FatalError {
     /// Raft, the log or the member's data failed.
     #[error(transparent)]
@@ -105,7 +137,16 @@ impl From<DirsError> for StartError {
     }
 }
 
-/// The error for a file or a directory that the member cannot use.
+/// The error for a directory of the member that it cannot use.
 pub(crate) fn unusable(path: &Path) -> impl Fn(io::Error) -> StartError {
     |source| StartError::DataDir { path: path.to_owned(), source }
+}
+
+/// The error for a file that a setting names.
+pub(crate) fn unusable_file(path: &Path) -> impl Fn(io::Error) -> StartError {
+    |source| StartError::SettingFile { path: path.to_owned(), source }
+}
+
+fn id_list(ids: &[MemberId]) -> String {
+    ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }

@@ -11,6 +11,7 @@ use crate::config::{MemberConfig, ServerUrl};
 
 /// Error of a join. The texts begin with etcd's words.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum JoinError {
     /// None of the listed members gave a usable answer.
     #[error(
@@ -54,14 +55,6 @@ pub enum JoinError {
     Started {
         /// The member's id.
         id: MemberId,
-    },
-    /// Never returned: the member that adds a learner applies its own `--max-learners`.
-    #[error("membership: too many learner members in cluster: {count}, --max-learners is {most}")]
-    TooManyLearners {
-        /// Number of learners.
-        count: usize,
-        /// The limit.
-        most: usize,
     },
 }
 

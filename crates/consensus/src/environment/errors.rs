@@ -5,15 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_machine as machine;
-use kvorum_types::MemberId;
+use kvorum_types::{MemberId, Position};
 
 /// The error text of a member that was removed from the cluster.
 const REMOVED: &str = "the member has been permanently removed from the cluster: it may return only as a new member, with \
                        \"member add\" and an empty data directory, and with --initial-cluster-state existing. If a forced \
                        member has removed it, keep the old data directory, which may have the last copy of a write: see `kvorum inspect`";
-
-/// The beginning of the text of [`FatalError::split`].
-const SPLIT: &str = "split brain: the members' histories have diverged";
 
 /// Reasons why a member did not start.
 #[derive(Debug, thiserror::Error)]
@@ -21,6 +18,18 @@ pub enum StartError {
     /// The write-ahead log could not be opened.
     #[error("cannot open the write-ahead log: {}{}", .0, log_advice(.0))]
     Log(#[from] kvorum_wal::OpenError),
+    /// A small file of the member, or its directory, could not be read or written.
+    #[error("cannot read or write a file of the data directory: {0}")]
+    File(io::Error),
+    /// An earlier run with autopilot has recorded that it could not use the data.
+    #[error(
+        "an earlier run could not use this member's data: {reason}. Start the member with --autopilot and its peers, which \
+         replaces the data. To try the data again, run `kvorum forget damage DATA_DIR`"
+    )]
+    RecordedCorruption {
+        /// The reason that the earlier run has recorded.
+        reason: String,
+    },
     /// The state could not be opened or rebuilt.
     #[error("cannot open the state: {0}")]
     Machine(#[from] machine::OpenError),
@@ -38,7 +47,7 @@ pub enum StartError {
     Settings(&'static str),
     /// Raft refused the log's content.
     #[error("Raft cannot start: {0}")]
-    Engine(String),
+    Raft(String),
     /// This member was removed from the cluster.
     #[error("{REMOVED}")]
     Removed,
@@ -55,18 +64,13 @@ impl From<kvorum_upgrade::ConversionError> for StartError {
     }
 }
 
-impl StartError {
-    /// The error of a member whose data an earlier run with autopilot could not use.
-    pub(crate) fn corrupt(reason: &str) -> StartError {
-        StartError::Engine(format!(
-            "an earlier run could not use this member's data: {reason}. Start the member with --autopilot and its peers, which \
-             replaces the data. To try the data again, run `kvorum forget damage DATA_DIR`"
-        ))
-    }
+/// The error of a start that cannot read or write a small file of the member, or its directory.
+pub(crate) fn disk_error(error: io::Error) -> StartError {
+    StartError::File(error)
 }
 
-/// The error of a start that cannot read or write the log, or a file beside it.
-pub(crate) fn disk_error(error: io::Error) -> StartError {
+/// The error of a start that cannot read or write the log, after it has opened it.
+pub(crate) fn log_error(error: io::Error) -> StartError {
     StartError::Fatal(FatalError::Log(Arc::new(error)))
 }
 
@@ -216,6 +220,9 @@ pub enum FatalError {
     /// Writing, syncing or reading the log failed.
     #[error("the write-ahead log failed: {0}")]
     Log(Arc<io::Error>),
+    /// Writing or deleting a small file of the member failed.
+    #[error("cannot write a file of the data directory: {0}")]
+    File(Arc<io::Error>),
     /// The state machine failed.
     #[error("the state machine failed: {0}")]
     Machine(Arc<machine::FatalError>),
@@ -225,9 +232,27 @@ pub enum FatalError {
     /// Writing or reading a checkpoint failed.
     #[error("a checkpoint failed: {0}")]
     Checkpoint(Arc<machine::CheckpointError>),
-    /// Raft stopped, or cannot continue: see [`FatalError::is_split`].
+    /// openraft has stopped, for the reason that it gives as text.
     #[error("Raft stopped: {0}")]
-    Engine(String),
+    Raft(String),
+    /// The other members have continued with another history.
+    #[error(
+        "split brain: the members' histories have diverged: {0}. Members were forced, or continued from stale disks. This \
+         member's data is untouched, and may have writes that the others lack. Save it with `kvorum snapshot salvage DATA_DIR \
+         FILE`. Then either move the data directory away and add this member anew, or stop the others and start this one \
+         with --force-new-cluster. If the others have a witness, retire it before that: see docs/operate/witness.md"
+    )]
+    SplitBrain(Divergence),
+    /// This member is empty and would bootstrap a cluster, but a peer has the data of another cluster.
+    #[error(
+        "not bootstrapping a new cluster: this member is empty, and its peer at {peer_urls} has the data of another cluster, such \
+         as a restored or converted one. Keep the empty members stopped, and mount or restore their data. If that data is \
+         lost, follow the manual's steps for disaster recovery. To begin with an empty store, stop that peer"
+    )]
+    PeerOfOtherCluster {
+        /// The URLs of that peer.
+        peer_urls: String,
+    },
     /// One of the member's workers panicked.
     #[error("the worker `{worker}` panicked")]
     Panicked {
@@ -284,28 +309,43 @@ pub enum FatalError {
     Removed,
 }
 
-impl FatalError {
-    /// The error of a member whose cluster has continued with another history.
-    pub(crate) fn split(evidence: impl std::fmt::Display) -> FatalError {
-        FatalError::Engine(format!(
-            "{SPLIT}: {evidence}. Members were forced, or continued from stale disks. This member's data is \
-             untouched, and may have writes that the others lack. Save it with `kvorum snapshot salvage DATA_DIR FILE`. \
-             Then either move the data directory away and add this member anew, or stop the others and start this one \
-             with --force-new-cluster. If the others have a witness, retire it before that: see docs/operate/witness.md"
-        ))
-    }
-
-    /// The error of an empty member that would bootstrap a cluster, although the peer at `urls` has another cluster's data.
-    pub(crate) fn other_cluster_at(urls: &str) -> FatalError {
-        FatalError::Engine(format!(
-            "not bootstrapping a new cluster: this member is empty, and its peer at {urls} has the data of another cluster, such \
-             as a restored or converted one. Keep the empty members stopped, and mount or restore their data. If that data is \
-             lost, follow the manual's steps for disaster recovery. To begin with an empty store, stop that peer"
-        ))
-    }
-
-    /// True if the member has stopped because the other members have continued with another history.
-    pub fn is_split(&self) -> bool {
-        matches!(self, FatalError::Engine(text) if text.starts_with(SPLIT))
-    }
+/// The fact by which a member knows that its cluster has continued with another history.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
+pub enum Divergence {
+    /// A peer has refused this member for its history, and the peers that share that history are no quorum.
+    #[error("member {peer} has another, and no quorum is left for this one")]
+    RefusedByPeer {
+        /// The peer with the other history.
+        peer: MemberId,
+    },
+    /// One term has two leaders.
+    #[error("both {leader} and {other} were elected in term {term}")]
+    TwoLeaders {
+        /// The term.
+        term: u64,
+        /// The leader that sends entries now.
+        leader: MemberId,
+        /// The leader of that term in this member's history.
+        other: MemberId,
+    },
+    /// The leader has other entries in place of some that this member has applied.
+    #[error("the leader {leader} lacks entries that are applied here")]
+    LeaderLacksApplied {
+        /// The leader.
+        leader: MemberId,
+    },
+    /// The leader has asked this member to truncate a committed entry.
+    #[error("the leader lacks the committed entry {committed}")]
+    LeaderLacksCommitted {
+        /// The last committed entry of this member.
+        committed: Position,
+    },
+    /// The state ends at a position where the log has another, committed entry.
+    #[error("the state at {applied} is not of the log, which is committed up to {committed}")]
+    StateConflictsWithLog {
+        /// The last entry of the state.
+        applied: Position,
+        /// The last committed entry of the log.
+        committed: Position,
+    },
 }

@@ -18,10 +18,11 @@ use std::time::Duration;
 use openraft::async_runtime::Select2;
 
 pub use self::clock::{Clock, WallClock};
-pub(crate) use self::errors::disk_error;
 pub use self::errors::{
-    EraseError, FatalError, LeaseError, ProposeError, ReadBarrierError, StartError, TransferError,
+    Divergence, EraseError, FatalError, LeaseError, ProposeError, ReadBarrierError, StartError,
+    TransferError,
 };
+pub(crate) use self::errors::{disk_error, log_error};
 pub(crate) use self::observe::{CommandTimer, Heartbeat, Observers, SnapshotTransfer};
 pub use self::observe::{Decision, Direction, Observation, SnapshotSaved};
 pub(crate) use self::raft_runtime::RaftRuntime;

@@ -61,7 +61,7 @@ impl<E: Environment> Components<E> {
         match E::timeout(RAFT_END_TIME_MAX, self.raft.openraft.shutdown()).await {
             Ok(Ok(())) if self.raft.failure().is_some() => {}
             // Any end but a panic leaves its reason in the metrics. A panic is fatal even during a shutdown.
-            Ok(Ok(())) => self.raft.stop.fail(FatalError::Engine("it panicked".to_owned())),
+            Ok(Ok(())) => self.raft.stop.fail(FatalError::Raft("it panicked".to_owned())),
             Ok(Err(error)) => {
                 tracing::warn!(%error, "Raft failed while it stopped: the shutdown continues");
             }

@@ -13,7 +13,7 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeader
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use crate::elections::Elections;
-use crate::environment::{Channel, Environment, FatalError, PipeRx, PipeTx, Transport};
+use crate::environment::{Channel, Divergence, Environment, FatalError, PipeRx, PipeTx, Transport};
 use crate::health::Health;
 use crate::leases::Leases;
 use crate::membership::Changes;
@@ -125,16 +125,16 @@ impl<E: Environment> PeerService<E> {
         let term = request.vote.leader_id.term;
         let leader = MemberId(request.vote.leader_id.voted_for);
         if let Some(other) = self.raft.history.leader_of(term).filter(|id| *id != leader) {
-            let evidence = format_args!("both {leader} and {other} were elected in term {term}");
-            self.raft.stop.fail(FatalError::split(evidence));
+            let evidence = Divergence::TwoLeaders { term, leader, other };
+            self.raft.stop.fail(FatalError::SplitBrain(evidence));
             return true;
         }
         let prev = request.prev_log_id.iter().map(position);
         let sent = prev.chain(request.entries.iter().map(Entry::position));
         let has_split = self.raft.history.is_contradicted(term, sent);
         if has_split {
-            let evidence = format_args!("the leader {leader} lacks entries that are applied here");
-            self.raft.stop.fail(FatalError::split(evidence));
+            let evidence = Divergence::LeaderLacksApplied { leader };
+            self.raft.stop.fail(FatalError::SplitBrain(evidence));
         }
         has_split
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use kvorum_consensus::Settings;
+use kvorum_consensus::{FatalError, Settings};
 use kvorum_disk::FaultyDisk;
 use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
@@ -190,7 +190,7 @@ async fn stops_as_split(cluster: &mut Cluster, id: MemberId, disk: FaultyDisk) -
     cluster.restart(id, disk).await;
     let node = cluster.take(id);
     let fatal = timeout(PATIENCE, node.member.fatal()).await.expect("it stops");
-    assert!(fatal.is_split(), "{fatal}");
+    assert!(matches!(fatal, FatalError::SplitBrain(_)), "{fatal}");
     assert!(!node.member.has_caught_up(), "it has answered no read");
     assert_eq!(node.get_here("key").as_deref(), Some("newer 9"));
     assert_eq!(node.get_here("other"), None);
@@ -259,7 +259,7 @@ fn a_second_leader_of_one_term_stops_the_member() {
             cluster.restart(id, disk).await;
             let node = cluster.take(id);
             let fatal = timeout(PATIENCE, node.member.fatal()).await.expect("it stops");
-            assert!(fatal.is_split(), "{fatal}");
+            assert!(matches!(fatal, FatalError::SplitBrain(_)), "{fatal}");
             node.stop().await;
             cluster.node(leader).put("key", "second").await.expect("the others continue");
             cluster.stop().await;

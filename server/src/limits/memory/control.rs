@@ -353,6 +353,7 @@ impl SettingsChange {
 
 /// Error of the memory management.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum MemoryError {
     /// An invalid value; nothing was changed.
     #[error(transparent)]

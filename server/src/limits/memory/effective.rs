@@ -27,6 +27,7 @@ pub(crate) struct EffectiveSettings {
 
 /// Error for invalid memory settings.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
+#[non_exhaustive]
 pub enum MemorySettingsError {
     /// Invalid settings of the allocator.
     #[error(transparent)]

@@ -13,6 +13,7 @@ const READ_BYTES: usize = 4096 + 1;
 
 /// Error of the settings file.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum SettingsFileError {
     /// The file cannot be read.
     #[error("cannot read {path}: {source}")]

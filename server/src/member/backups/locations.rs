@@ -22,12 +22,12 @@ pub(in crate::member) fn open_witness(spec: &mut MemberSpec) -> Result<(), Start
     let access = Access::of_process(spec.config.backup.uses_instance_credentials);
     let executor = Executor::new().map_err(StartError::Thread)?;
     let store = kvorum_backup::open_witness(url, access, executor);
-    spec.witness = Some(store.map_err(refused("--witness-url"))?);
+    spec.witness = Some(store.map_err(|error| StartError::WitnessUrl(error.into()))?);
     Ok(())
 }
 
 pub(super) fn refused(flag: &'static str) -> impl Fn(Error) -> StartError {
-    move |error| StartError::DataDir { path: flag.into(), source: error.into() }
+    move |error| StartError::BackupSetting { flag, source: error.into() }
 }
 
 /// The location of `--restore-from`. None without the flag, or if it names a file.

@@ -1,6 +1,5 @@
 //! The start of a member: locks, ports, data, threads, background tasks.
 
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -169,10 +168,7 @@ impl Running {
             // Peers that start at the same time ask for this member's hash too, so its port is open by now.
             if spec.config.maintenance.corruption_checks.at_start {
                 let checked = corruption::check_at_start(member, &maintenance.transport).await;
-                checked.map_err(|others| {
-                    let others: Vec<String> = others.iter().map(ToString::to_string).collect();
-                    StartError::Corrupt { others: others.join(", ") }
-                })?;
+                checked.map_err(|others| StartError::Corrupt { others: Vec::from_iter(others) })?;
             }
             Ok(())
         };
@@ -378,5 +374,5 @@ async fn import(
 
 /// The error of a data directory that an etcd has left.
 fn etcd_data_error(dirs: &Dirs) -> impl Fn(etcd_data::ImportError) -> StartError {
-    |error| StartError::DataDir { path: dirs.data.clone(), source: io::Error::other(error) }
+    |error| StartError::EtcdData { path: dirs.data.clone(), source: error.into() }
 }

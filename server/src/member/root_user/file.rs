@@ -9,7 +9,7 @@ use tracing::warn;
 
 use crate::api::auth::PASSWORD_BYTES_MAX;
 use crate::config::{AuthOptions, ConfigError};
-use crate::member::error::{StartError, unusable};
+use crate::member::error::{StartError, unusable_file};
 
 /// The file, and the last password that it had.
 pub(in crate::member) struct PasswordFile {
@@ -40,7 +40,7 @@ impl PasswordFile {
                 None => Ok(None),
             };
         };
-        let password = read(path).map_err(unusable(path))?;
+        let password = read(path).map_err(unusable_file(path))?;
         let path = path.is_file().then(|| path.clone());
         Ok(Some(PasswordFile { path, password, is_unreadable: false }))
     }

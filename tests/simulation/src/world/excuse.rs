@@ -15,6 +15,7 @@ use kvorum_wal::OpenError;
 pub(super) fn explains_start(error: &StartError) -> bool {
     match error {
         StartError::Log(OpenError::Io { source, .. }) => is_of_disk(source),
+        StartError::File(error) => is_of_disk(error),
         StartError::Machine(machine::OpenError::Checkpoint(error)) => explains_checkpoint(error),
         StartError::Fatal(error) => explains_stop(error),
         // A snapshot may have arrived that could not be written.
@@ -22,8 +23,9 @@ pub(super) fn explains_start(error: &StartError) -> bool {
         StartError::Log(_)
         | StartError::Machine(machine::OpenError::NeedsSnapshot { .. })
         | StartError::NoSpaceToConvert(_)
+        | StartError::RecordedCorruption { .. }
         | StartError::Settings(_)
-        | StartError::Engine(_)
+        | StartError::Raft(_)
         | StartError::Removed => false,
     }
 }
@@ -31,11 +33,13 @@ pub(super) fn explains_start(error: &StartError) -> bool {
 /// True if a failing disk can be the reason why a member stopped.
 pub(super) fn explains_stop(error: &FatalError) -> bool {
     match error {
-        FatalError::Log(error) => is_of_disk(error),
+        FatalError::Log(error) | FatalError::File(error) => is_of_disk(error),
         FatalError::Machine(error) => explains_machine(error),
         FatalError::Store(error) => explains_file(&error.0),
         FatalError::Checkpoint(error) => explains_checkpoint(error),
-        FatalError::Engine(_)
+        FatalError::Raft(_)
+        | FatalError::SplitBrain(_)
+        | FatalError::PeerOfOtherCluster { .. }
         | FatalError::Panicked { .. }
         | FatalError::Hung { .. }
         | FatalError::LogLost { .. }
@@ -98,16 +102,16 @@ mod tests {
         let (path, source) = (PathBuf::new(), io::ErrorKind::Other.into());
         let unwritten = FatalError::Checkpoint(Arc::new(CheckpointError::Io { path, source }));
         assert!(explains_start(&StartError::Fatal(unwritten)));
-        // Regression, seed 30989: the log failed just as the engine had begun to read it.
+        // Regression, seed 30989: the log failed just as Raft had begun to read it.
         assert!(explains_start(&StartError::Fatal(log_failed(io::ErrorKind::Other))));
     }
 
     #[test]
     fn a_failing_disk_excuses_no_panic_and_no_invalid_data() {
         assert!(!explains_stop(&FatalError::Panicked { worker: "kv-apply" }));
-        assert!(!explains_stop(&FatalError::Engine("it panicked".to_owned())));
+        assert!(!explains_stop(&FatalError::Raft("it panicked".to_owned())));
         assert!(!explains_stop(&log_failed(io::ErrorKind::InvalidData)));
-        assert!(!explains_start(&StartError::Engine("a term went back".to_owned())));
+        assert!(!explains_start(&StartError::Raft("a term went back".to_owned())));
         let unknown = CheckpointError::UnknownLease { path: PathBuf::new(), lease: LeaseId(7) };
         assert!(!explains_stop(&FatalError::Checkpoint(Arc::new(unknown))));
         let (path, what) = (PathBuf::new(), "a bit".to_owned());

@@ -210,7 +210,7 @@ impl World {
             FatalError::Log(_) if self.node_is(id, |node| node.rot.is_some()) => true,
             FatalError::Outdated { .. } => self.node_is(id, |it| it.is_put_back || it.is_wiped),
             FatalError::LogLost { .. } => self.has_lost_log(id),
-            _ if failure.is_split() => self.shared.parent.is_some(),
+            FatalError::SplitBrain(_) => self.shared.parent.is_some(),
             // It has no data yet, and looks for its cluster again.
             FatalError::NotAdmitted => self.has_autopilot(),
             _ if self.corruption_explains(id, failure) => true,

@@ -42,6 +42,29 @@ async fn a_second_member_in_one_process_is_refused_until_the_first_is_gone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_small_file_that_cannot_be_read_is_named_and_is_not_taken_for_the_log() {
+    let dir = tempfile::tempdir().unwrap();
+    Server::builder().data_dir(dir.path()).start().await.unwrap().stop().await.unwrap();
+    let file = dir.path().join("member/starts");
+    std::fs::remove_file(&file).unwrap();
+    // Unlike a file without permissions, a directory cannot be read by root either.
+    std::fs::create_dir_all(file.join("not-empty")).unwrap();
+    let error = Server::builder().data_dir(dir.path()).start().await.err().unwrap();
+    assert!(
+        matches!(error, StartError::Member(kvorum_consensus::StartError::File(_))),
+        "{error:?}"
+    );
+    assert!(error.to_string().contains("member/starts"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bad_witness_url_is_not_taken_for_a_bad_data_directory() {
+    let error = Server::builder().in_memory().witness_url("nowhere").start().await.err().unwrap();
+    assert!(matches!(error, StartError::WitnessUrl(_)), "{error:?}");
+    assert!(error.to_string().starts_with("cannot use --witness-url: "), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn writes_survive_an_orderly_restart() {
     let mut cluster = Cluster::of(1).start().await;
     cluster.endpoint(0).put("a", "1").await.unwrap();

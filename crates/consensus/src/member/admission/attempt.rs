@@ -61,7 +61,7 @@ impl<E: Environment> Lifecycle<E> {
                 // From the first promotion on, a restart must keep the data.
                 let directory = self.directory.clone();
                 let removed = self.transfers.run(move || directory.remove(&RESTORING)).await;
-                removed.flatten().map_err(|error| FatalError::Log(Arc::new(error)))?;
+                removed.flatten().map_err(|error| FatalError::File(Arc::new(error)))?;
                 attempt.set_must_take_over(false);
             }
             Err(TakeoverError::Overtaken(reason)) => {
@@ -106,7 +106,7 @@ impl<E: Environment> Lifecycle<E> {
         let id = self.raft.id;
         match self.transfers.run(move || directory.mark_attempt_as_lost(id)).await.flatten() {
             Ok(()) => FatalError::NotAdmitted,
-            Err(error) => FatalError::Log(Arc::new(error)),
+            Err(error) => FatalError::File(Arc::new(error)),
         }
     }
 }

@@ -8,7 +8,7 @@ use kvorum_types::Position;
 use openraft::async_runtime::Select2;
 
 use super::Lifecycle;
-use crate::environment::{Environment, FatalError};
+use crate::environment::{Divergence, Environment, FatalError};
 use crate::member::files::formats::{OUTDATED, UNUSABLE};
 
 /// The interval for checking whether all requests for changes of members are answered.
@@ -63,7 +63,7 @@ impl<E: Environment> Lifecycle<E> {
             // Once this member has voted again, the file would stop its next start for a promise that no longer holds.
             let directory = self.directory.clone();
             let removed = self.transfers.run(move || directory.remove(&OUTDATED)).await.flatten();
-            removed.map_err(|error| FatalError::Log(Arc::new(error)))?;
+            removed.map_err(|error| FatalError::File(Arc::new(error)))?;
         }
         let has_first_entry = action == Action::WriteFirstEntry && self.write_first_entry().await;
         let state = action.leads_to(&self.state.lock());
@@ -102,14 +102,12 @@ impl<E: Environment> Lifecycle<E> {
                 drop(self.transfers.run(move || directory.write(&UNUSABLE, &reason)).await);
                 FatalError::LogLost { peer }
             }
-            Exit::OtherCluster { peer } => FatalError::other_cluster_at(
-                &self.peers.addresses.for_log(peer).unwrap_or_default(),
-            ),
+            Exit::OtherCluster { peer } => FatalError::PeerOfOtherCluster {
+                peer_urls: self.peers.addresses.for_log(peer).unwrap_or_default(),
+            },
             Exit::AttemptLost => self.abort_attempt().await,
             Exit::NoQuorum => FatalError::NotAdmitted,
-            Exit::SplitBrain(peer) => FatalError::split(format_args!(
-                "member {peer} has another, and no quorum is left for this one"
-            )),
+            Exit::SplitBrain(peer) => FatalError::SplitBrain(Divergence::RefusedByPeer { peer }),
             Exit::NotAlone => {
                 let members = self.raft.reader.members();
                 let ids: Vec<String> = members.iter().map(|it| it.id.to_string()).collect();

@@ -103,7 +103,7 @@ impl<E: Environment> LeaderPublisher<E> {
         if !is_expected {
             // If Raft exited without an error, it has panicked.
             let failure = self.raft.failure().unwrap_or_else(|| "it panicked".to_owned());
-            self.raft.stop.fail(FatalError::Engine(failure));
+            self.raft.stop.fail(FatalError::Raft(failure));
         }
     }
 

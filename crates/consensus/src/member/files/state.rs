@@ -186,6 +186,7 @@ mod tests {
     use kvorum_wal::{Options, Vote, Wal};
 
     use super::*;
+    use crate::environment::Divergence;
 
     const PEER: MemberId = MemberId(2);
 
@@ -329,7 +330,7 @@ mod tests {
             (FatalError::Machine(Arc::new(lost)), "damaged"),
             (FatalError::Log(Arc::new(io::ErrorKind::StorageFull.into())), "member"),
             (FatalError::Panicked { worker: "kv-apply" }, "member"),
-            (FatalError::split("its peers have continued"), "member"),
+            (FatalError::SplitBrain(Divergence::RefusedByPeer { peer: PEER }), "member"),
         ];
         for (error, expected) in cases {
             let (_, directory) = directory(Log::WithVote, &[]);

@@ -28,7 +28,7 @@ use prost::Message;
 
 use super::replay;
 use super::startup_workers::StartupWorkers;
-use crate::environment::{Settings, StartError, disk_error};
+use crate::environment::{Settings, StartError, log_error};
 use crate::membership::{MemberChange, reconfigure};
 use crate::peers::messages::{
     ENTRY_BLANK, ENTRY_COMMANDS, ENTRY_MEMBERSHIP, Entry, Membership, Node, Payload, codec,
@@ -75,11 +75,11 @@ pub(crate) async fn make_only_member(
     // The operator has chosen this data, so it serves even if it belonged to an unfinished restore.
     let nodes = BTreeMap::from([(me, Node { is_in_attempt: false, ..node })]);
     let alone = Membership::new(vec![BTreeSet::from([me])], nodes);
-    let alone = alone.map_err(|error| StartError::Engine(error.to_string()))?;
+    let alone = alone.map_err(|error| StartError::Raft(error.to_string()))?;
     // A vote for itself in a new term keeps any other leader from writing the same positions.
     let term = log.vote().map_or(0, |vote| vote.term).max(last.term) + 1;
     let vote = Vote { term, candidate: Some(settings.id), committed: false };
-    startup.write(|done| log.save_vote(vote, done)).await.map_err(disk_error)?;
+    startup.write(|done| log.save_vote(vote, done)).await.map_err(log_error)?;
     let entry = |ahead, kind, payload| {
         let position = Position::new(term, last.index + ahead);
         LogEntry { position, kind, payload }
@@ -91,7 +91,7 @@ pub(crate) async fn make_only_member(
         entry(3, ENTRY_MEMBERSHIP, membership::encode(&alone)),
     ];
     let position = entries.last().map(|entry| entry.position);
-    startup.write(|done| log.append(entries, done)).await.map_err(disk_error)?;
+    startup.write(|done| log.append(entries, done)).await.map_err(log_error)?;
     assert_eq!(log.last(), position, "the log ends with the membership of the new cluster");
     Ok(position)
 }
@@ -151,7 +151,7 @@ async fn known_members(
     let members = machine.reader().members();
     let mut others: BTreeSet<MemberId> = members.iter().map(|member| member.id).collect();
     let applied = machine.membership().map(|(_, encoded)| membership::decode(encoded));
-    let applied = applied.transpose().map_err(|error| StartError::Engine(error.to_string()))?;
+    let applied = applied.transpose().map_err(|error| StartError::Raft(error.to_string()))?;
     let mut newest = applied.unwrap_or_default();
     let mut is_removed = machine.reader().removed().contains(&me);
     // Forcing commits the whole log, so additions and removals in its unapplied part count too.

@@ -271,7 +271,9 @@ fn refusal<E>(exit: Exit, found: &mut Found) -> NotStarted<E> {
             StartError::Removed.into()
         }
         Exit::Corrupt => {
-            let recorded = || StartError::corrupt(&found.state.problem().unwrap_or_default());
+            let recorded = || StartError::RecordedCorruption {
+                reason: found.state.problem().unwrap_or_default(),
+            };
             found.error.take().unwrap_or_else(recorded).into()
         }
         exit => unreachable!("{exit:?} before the log is open, in {:?}", found.state),

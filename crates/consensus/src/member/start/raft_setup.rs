@@ -11,7 +11,7 @@ use tokio::sync::{Notify, watch};
 use super::assembly::BaseComponents;
 use super::replay;
 use super::startup_workers::StartupWorkers;
-use crate::environment::{Environment, MemberSetup, Settings, StartError, disk_error};
+use crate::environment::{Environment, MemberSetup, Settings, StartError, log_error};
 use crate::peers::messages::{Entry, Payload, vote_from_log};
 use crate::peers::{Addresses, Handshaker, OwnHistory, PeerList, Peers};
 use crate::raft::adapters::{
@@ -36,7 +36,7 @@ pub(super) async fn build_raft<E: Environment>(
     let BaseComponents { log, stop, applier, transfers, .. } = base;
     // openraft passes on only the text of an error of the log.
     let raft_error = |error: &dyn std::fmt::Display| {
-        stop.fatal().map_or_else(|| StartError::Engine(error.to_string()), StartError::Fatal)
+        stop.fatal().map_or_else(|| StartError::Raft(error.to_string()), StartError::Fatal)
     };
     let (history, auth_changes) = scan_unapplied(machine, log, startup).await?;
     let addresses = peer_addresses(settings, machine, peer_list).into();
@@ -69,7 +69,7 @@ pub(super) async fn build_raft<E: Environment>(
     let config = Arc::new(config(settings).validate().map_err(|error| raft_error(&error))?);
     let building = Raft::build(settings.id.0, config, Arc::new(network), log_store, state);
     // The workers can only fail because of the log.
-    let built = startup.drive(building).await.map_err(disk_error)?;
+    let built = startup.drive(building).await.map_err(log_error)?;
     Ok(RaftMember {
         id: settings.id,
         settings: settings.clone(),

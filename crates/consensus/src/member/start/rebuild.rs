@@ -23,8 +23,8 @@ use super::open;
 use super::replay;
 use super::startup_workers::StartupWorkers;
 use crate::environment::{
-    Channel, Clock, Environment, FatalError, MemberSetup, Notifier, PipeRx, PipeTx, Settings,
-    StartError, Stop, Transport, disk_error,
+    Channel, Clock, Divergence, Environment, FatalError, MemberSetup, Notifier, PipeRx, PipeTx,
+    Settings, StartError, Stop, Transport, disk_error, log_error,
 };
 use crate::member::files::Directory;
 use crate::peers::messages::{Entry, Membership, Payload, membership};
@@ -54,7 +54,7 @@ pub(crate) async fn fetch<E: Environment>(
         Remains::read(&setup.settings, &directory, &transfers.checkpoints, log, startup).await?;
     let fetching = fetch_from_any::<E>(setup, purged, &remains, &transfers);
     let at = startup.drive(fetching).await.map_err(no_snapshot)??;
-    truncate_conflicting_end(log, at, startup).await.map_err(no_snapshot)?;
+    truncate_conflicting_end(log, at, startup).await?;
     startup.checkpointer = None;
     Ok(())
 }
@@ -68,21 +68,19 @@ pub(crate) async fn truncate_conflicting_end(
     log: &Log,
     at: Position,
     startup: &mut StartupWorkers,
-) -> io::Result<()> {
+) -> Result<(), StartError> {
     let Some(keep) = last_agreed(log, at) else { return Ok(()) };
     // A committed entry is never truncated: a conflict with one means that the state is of another history.
     if let Some(committed) = log.committed().filter(|committed| committed.index >= at.index) {
-        let evidence = format_args!(
-            "the state at {at} is not of the log, which is committed up to {committed}"
-        );
-        return Err(io::Error::other(FatalError::split(evidence)));
+        let evidence = Divergence::StateConflictsWithLog { applied: at, committed };
+        return Err(FatalError::SplitBrain(evidence).into());
     }
     tracing::warn!(
         state = %at,
         last_kept_index = keep,
         "the end of the log conflicts with the state and was never committed: truncating it, no action needed"
     );
-    startup.write(|done| log.truncate_after(keep, done)).await
+    startup.write(|done| log.truncate_after(keep, done)).await.map_err(log_error)
 }
 
 /// The peers and the history that a member still knows after it has lost its state.

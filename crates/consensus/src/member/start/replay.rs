@@ -8,7 +8,7 @@ use kvorum_mvcc::Maintainer;
 use kvorum_wal::Log;
 
 use super::startup_workers::StartupWorkers;
-use crate::environment::{FatalError, StartError, disk_error};
+use crate::environment::{FatalError, StartError, log_error};
 use crate::peers::messages::Entry;
 use crate::raft::adapters::{entry_from_log, read_entries};
 use crate::storage::to_machine;
@@ -90,10 +90,10 @@ async fn read(
     startup: &mut StartupWorkers,
 ) -> Result<Vec<Entry>, StartError> {
     let reading = read_entries(log, range.clone(), REPLAY_BYTES_MAX);
-    let entries = startup.drive(reading).await.flatten().flatten().map_err(disk_error)?;
+    let entries = startup.drive(reading).await.flatten().flatten().map_err(log_error)?;
     if entries.is_empty() {
         let what = format!("entry {} is missing from the log", range.start);
-        return Err(disk_error(io::Error::new(io::ErrorKind::InvalidData, what)));
+        return Err(log_error(io::Error::new(io::ErrorKind::InvalidData, what)));
     }
-    entries.into_iter().map(|entry| entry_from_log(entry).map_err(disk_error)).collect()
+    entries.into_iter().map(|entry| entry_from_log(entry).map_err(log_error)).collect()
 }

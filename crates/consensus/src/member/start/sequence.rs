@@ -201,8 +201,7 @@ async fn open_machine<E: Environment>(
         opened => opened?,
     };
     if let Some(applied) = opened.machine.applied() {
-        let cut = rebuild::truncate_conflicting_end(log, applied, startup).await;
-        cut.map_err(disk_error)?;
+        rebuild::truncate_conflicting_end(log, applied, startup).await?;
         if log.last().is_none_or(|last| last.index < applied.index) {
             tracing::info!(
                 position = %applied,

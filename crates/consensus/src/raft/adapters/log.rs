@@ -22,7 +22,7 @@ use openraft::{OptionalSend, RaftLogReader};
 use tokio::sync::oneshot;
 
 use super::sole_member::SoleMember;
-use crate::environment::{FatalError, MESSAGE_BYTES_MAX, Runtime, Stop};
+use crate::environment::{Divergence, FatalError, MESSAGE_BYTES_MAX, Runtime, Stop};
 use crate::peers::OwnHistory;
 use crate::peers::messages::{
     Entry, LogId, Payload, TypeConfig, Vote, codec, log_id, position, vote_from_log, vote_to_log,
@@ -359,8 +359,7 @@ impl<R: Runtime> RaftLogStorage<TypeConfig<R>> for LogStore {
         let last = last.map(|last| last.index);
         // Raft never truncates a committed entry, so a leader that asks for it has another history.
         if let Some(committed) = self.log.committed().filter(|it| Some(it.index) > last) {
-            let error =
-                FatalError::split(format_args!("the leader lacks the committed entry {committed}"));
+            let error = FatalError::SplitBrain(Divergence::LeaderLacksCommitted { committed });
             self.stop.fail(error.clone());
             return Err(io::Error::other(error));
         }
