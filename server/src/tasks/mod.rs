@@ -1,7 +1,7 @@
 //! Work that a member does in the background, each as a future that runs until the member stops: [`auto_compaction`] and
 //! compaction [`near_quota`], [`corruption`] checks, indexing its [`revision_times`], sampling its
 //! [`usage`], and publishing its [`attributes`].
-//! `member/core_thread/start.rs` spawns them. The threads of the backups publish their [`backup_status`] here.
+//! `member/core_thread/serve.rs` spawns them. The threads of the backups publish their [`backup_status`] here.
 //!
 //! It may use `config`.
 

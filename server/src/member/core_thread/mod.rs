@@ -16,6 +16,8 @@
 //! directory. Every step has a time limit: a thread that hangs in a disk call is left behind with the lock, and the member
 //! ends with an error.
 
+mod peer_service;
+mod serve;
 mod start;
 mod stop;
 
