@@ -21,7 +21,7 @@
 //! gives it a log ([`kvorum_wal`]), a state machine ([`kvorum_machine`]) and a network ([`Transport`]). It adds
 //! batching, forwarding, reads, lease expiry, and checks for lost disks. The server uses all of it through [`Member`].
 //!
-//! openraft and all tasks run on the runtime that [`Member::open`] is called on. After the start they never touch a
+//! openraft and all tasks run on the runtime that [`Member::start`] is called on. After the start they never touch a
 //! file. Each blocking job is a [`Worker`], a step function that the server runs on a thread of its own. Runtime,
 //! transport, disk and clock are given from outside, so a simulation can run a whole cluster in one thread.
 //!
@@ -131,8 +131,8 @@
 //!
 //! # Reading order
 //!
-//! Begin with `member/handle.rs`, the interface. Then take the folder of a section above, and `member/start` last. A folder
-//! uses only those below it in this table.
+//! Begin with `member/handle.rs`, the interface. Then take the folder of a section above, and `member/start/sequence.rs`
+//! last. A folder uses only those below it in this table.
 //!
 //! | folder | holds | component |
 //! |---|---|---|
@@ -184,9 +184,12 @@ pub use self::health::{ClusterClock, ClusterTime};
 pub use self::leases::TimeToLive;
 pub use self::member::offline::{Bootstrap, BootstrapError, bootstrap_member, salvage};
 pub use self::member::{
-    BackupWait, Directory, Fact, ForgetError, Host, Identity, Inspection, Lobby, MisplacedLog,
-    NotStarted, StartSettings, clear_member_dir, has_member_data, is_cured_by_restart,
-    last_wal_dir, remove_log_files, remove_member_files, start_member,
+    AutoRestore, BackupWait, Discovery, DiscoveryError, Identity, Lobby, MakeSetup, NotStarted,
+    StartEvent, StartInputs, Started,
+};
+pub use self::member::{
+    Directory, Fact, ForgetError, Inspection, MisplacedLog, clear_member_dir, has_member_data,
+    is_cured_by_restart, last_wal_dir, remove_log_files, remove_member_files,
 };
 pub use self::member::{
     DiskCheck, DiskWatch, Disks, Member, PROGRESS_CHECK_TIME_MAX, prefix_limit,

@@ -5,7 +5,9 @@
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use kvorum_consensus::{Channel, Member, MemberSetup, StartError, TokioRuntime, Workers};
+use kvorum_consensus::{
+    Channel, MakeSetup, Member, NotStarted, StartInputs, Started, TokioRuntime,
+};
 use kvorum_types::MemberId;
 
 use crate::pipe::{PeerRx, PeerTx};
@@ -14,12 +16,13 @@ use crate::transport::PeerTransport;
 /// A consensus member on tokio, and TCP or Unix sockets.
 pub type CoreMember = Member<(TokioRuntime, PeerTransport)>;
 
-/// Starts a member, as [`Member::open`] does.
+/// Starts a member, as [`Member::start`] does.
 #[inline(never)]
-pub fn start(
-    given: MemberSetup<PeerTransport>,
-) -> BoxFuture<'static, Result<(CoreMember, Workers), StartError>> {
-    Member::open(given).boxed()
+pub fn start<'a>(
+    inputs: &'a StartInputs<'a>,
+    make_setup: &'a MakeSetup<'a, PeerTransport>,
+) -> BoxFuture<'a, Result<Started<(TokioRuntime, PeerTransport)>, NotStarted>> {
+    Member::start(inputs, make_setup).boxed()
 }
 
 /// Serves one connection that a peer opened, as [`Member::serve`] does.

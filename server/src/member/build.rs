@@ -13,7 +13,7 @@ use tracing::warn;
 
 use super::error::{StartError, unusable, unusable_file};
 use super::open_member::Opened;
-use super::spec::{MemberSpec, Opening};
+use super::spec::MemberSpec;
 use crate::api::audit::{AuditFile, AuditLog};
 use crate::api::auth::{Authenticator, JwtKeys, KeyError};
 use crate::api::components::{Components, Maintenance, Resources, Telemetry};
@@ -24,7 +24,6 @@ use crate::limits::memory::{Memory, MemoryError, MemoryLimit, MemoryMonitor};
 use crate::limits::space::Space;
 use crate::net::busy_poll::BusyPoll;
 use crate::net::certificates::MemberTls;
-use crate::net::sockets::Sockets;
 use crate::storage::dirs::Dirs;
 use crate::storage::{Presence, Storage, guard};
 use crate::tasks::backup_status::BackupStatus;
@@ -49,40 +48,66 @@ pub(crate) struct Built {
     pub(crate) memory_monitor: Option<MemoryMonitor>,
 }
 
-/// Builds all components of a member.
-pub(crate) async fn build(
+/// The components that are made before the data is opened, because a wrong setting can make them fail.
+pub(super) struct Prepared {
+    pub(super) space: Arc<Space>,
+    /// The disk, with the guards against a full or an unmounted one.
+    pub(super) disk: Arc<dyn Disk>,
+    presence: Arc<Presence>,
+    audit_file: Option<AuditFile>,
+    jwt_keys: JwtKeys,
+    memory_monitor: Option<MemoryMonitor>,
+    memory: Option<Memory>,
+    memory_limit: MemoryLimit,
+    pub(super) pool: BufferPool,
+    /// None without autopilot.
+    pub(super) credentials: Option<Arc<JoinCredentials>>,
+}
+
+/// Builds the components that need no data.
+pub(super) fn prepare(
     spec: &MemberSpec,
     disk: Arc<dyn Disk>,
     dirs: &Dirs,
-    sockets: &Sockets,
-    tls: &MemberTls,
-    metrics: Arc<Metrics>,
+    metrics: &Metrics,
     memory_limit: MemoryLimit,
-) -> Result<Built, StartError> {
-    // Whatever can fail because of a setting comes before the data is opened.
+) -> Result<Prepared, StartError> {
     let credentials = join_credentials(&spec.config)?;
     let pool = BufferPool::new(spec.sizes.pool_bytes);
     let (memory, memory_monitor) = start_memory(spec, &disk, &pool, &memory_limit)?.unzip();
     let jwt_keys = load_jwt_keys(&spec.config)?;
-    let audit_file = open_audit_file(spec, &metrics)?;
+    let audit_file = open_audit_file(spec, metrics)?;
 
     let presence = Arc::<Presence>::default();
     let disks = Disks::new(guard(disk, presence.clone()), &dirs.member, &dirs.wal, &spec.wal);
     let disk = disks.disk();
     let space = Arc::new(Space::new(spec.config.storage.quota_backend_bytes, disks));
-    let opening = Opening {
-        spec,
+    Ok(Prepared {
+        space,
         disk,
-        dirs,
-        sockets,
-        tls,
+        presence,
+        audit_file,
+        jwt_keys,
+        memory_monitor,
+        memory,
+        memory_limit,
+        pool,
         credentials,
-        metrics: &metrics,
-        pool: &pool,
-        left_bytes: space.left_bytes(),
-    };
-    let Opened { member, mut workers, transport, is_joining } = opening.open().await?;
-    let credentials = opening.credentials;
+    })
+}
+
+/// Builds the other components, around a member whose data is open.
+pub(super) fn build(
+    spec: &MemberSpec,
+    dirs: &Dirs,
+    tls: &MemberTls,
+    metrics: Arc<Metrics>,
+    prepared: Prepared,
+    opened: Opened,
+) -> Result<Built, StartError> {
+    let Prepared { space, presence, audit_file, jwt_keys, pool, credentials, .. } = prepared;
+    let Prepared { memory, memory_monitor, memory_limit, .. } = prepared;
+    let Opened { member, mut workers, transport, is_joining } = opened;
     let storage = watch_storage(spec, dirs, presence).map_err(unusable(&dirs.member))?;
 
     let (watches, watching) = Watches::new(&member, &spec.config);

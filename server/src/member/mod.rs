@@ -4,7 +4,7 @@
 //! |---|---|
 //! | open the ports | [`open_ports`] |
 //! | create it from a backup | [`backups`] |
-//! | bootstrap a cluster, or join one | [`srv_discovery`], [`join`] |
+//! | bootstrap a cluster, or join one | [`srv_discovery`], [`discovery`], [`join`] |
 //! | open the data, and start the threads | [`open_member`], [`build`], [`workers`] |
 //! | tell it where it runs | [`deployment`], [`kubernetes`] |
 //!
@@ -17,6 +17,7 @@ mod backups;
 mod build;
 pub(crate) mod core_thread;
 mod deployment;
+mod discovery;
 pub(crate) mod error;
 pub(crate) mod join;
 mod kubernetes;

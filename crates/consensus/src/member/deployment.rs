@@ -7,7 +7,6 @@ use kvorum_policy::membership::placement::Placement;
 use super::handle::Member;
 use crate::environment::Environment;
 use crate::membership::autopilot::Orchestrator;
-use crate::raft::Takeover;
 
 impl<E: Environment> Member<E> {
     /// Names this member's zone and node, for the doctor and for the choice of spares.
@@ -24,11 +23,6 @@ impl<E: Environment> Member<E> {
     /// started on.
     pub fn set_orchestrator(&self, orchestrator: Box<dyn Orchestrator>) {
         self.inner.pilot.set_orchestrator(orchestrator);
-    }
-
-    /// Tells a member that has just restored a backup how to make its cluster current. It serves no client before that.
-    pub fn set_takeover(&self, takeover: Takeover) {
-        self.inner.raft.attempt.takeover.get_or_init(|| takeover);
     }
 
     /// True while this member belongs to an automatic restore that may still be aborted. The host must then let no client

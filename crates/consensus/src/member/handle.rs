@@ -17,7 +17,7 @@ use prost::Message;
 use tokio::sync::watch;
 
 use super::components::Components;
-use super::start::start;
+use super::start::{MakeSetup, NotStarted, Outcome, StartInputs, open_member, start};
 use crate::environment::{
     Channel, Environment, EraseError, FatalError, LeaseError, MemberSetup, Observation,
     ProposeError, ReadBarrierError, SnapshotSaved, StartError, TransferError, Transport, WallClock,
@@ -43,13 +43,37 @@ impl<E: Environment> Clone for Member<E> {
     }
 }
 
+/// A member that has started. It answers nothing before all of its workers run.
+pub struct Started<E: Environment> {
+    /// The member.
+    pub member: Member<E>,
+    /// Its blocking jobs, which the caller has to run.
+    pub workers: Workers,
+    /// The transport of its setup.
+    pub transport: Arc<E::Transport>,
+    /// False for a member that bootstraps its cluster.
+    pub is_joining: bool,
+}
+
 impl<E: Environment> Member<E> {
-    /// Opens the log and the state, applies entries that are known to be committed, and starts Raft on
-    /// the runtime this is called on. The member answers nothing before all of the returned workers run.
+    /// Starts the member in a directory: finds its identity, and opens it. With autopilot that takes until its peers agree on
+    /// its id, which may be forever.
+    pub async fn start(
+        inputs: &StartInputs<'_>,
+        make_setup: &MakeSetup<'_, E::Transport>,
+    ) -> Result<Started<E>, NotStarted> {
+        let Outcome { components, workers, transport, is_joining } =
+            start::<E>(inputs, make_setup).await?;
+        Ok(Started { member: Member { inner: components }, workers, transport, is_joining })
+    }
+
+    /// The second half of [`Member::start`], for a member whose identity is known. Opens the log and the state, applies entries
+    /// that are known to be committed, and starts Raft on the runtime this is called on. The member answers nothing before all of
+    /// the returned workers run.
     pub async fn open(
         setup: MemberSetup<E::Transport>,
     ) -> Result<(Member<E>, Workers), StartError> {
-        let (inner, workers) = start::<E>(setup).await?;
+        let (inner, workers) = open_member::<E>(setup).await?;
         Ok((Member { inner }, workers))
     }
 

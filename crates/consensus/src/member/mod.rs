@@ -31,7 +31,10 @@ pub use self::files::{
     Directory, MisplacedLog, clear_member_dir, has_member_data, is_cured_by_restart, last_wal_dir,
     remove_log_files, remove_member_files,
 };
-pub use self::handle::Member;
+pub use self::handle::{Member, Started};
 pub use self::inspect::{Fact, ForgetError, Inspection};
 pub use self::report::{PROGRESS_CHECK_TIME_MAX, prefix_limit};
-pub use self::start::{BackupWait, Host, Identity, Lobby, NotStarted, StartSettings, start_member};
+pub use self::start::{
+    AutoRestore, BackupWait, Discovery, DiscoveryError, Identity, Lobby, MakeSetup, NotStarted,
+    StartEvent, StartInputs,
+};

@@ -5,8 +5,8 @@
 //! asks its peers before it votes, and its directory records what it has learned.
 //!
 //! [`State`] is what the directory says. [`decide`] takes that state, the [`Flags`] and an [`Event`], which holds the peers'
-//! answers and the time, and returns the next [`Action`]. `consensus/src/member` reads the files, asks the peers, and
-//! carries the actions out.
+//! answers and the time, and returns the next [`Action`]. `consensus/src/member/start/sequence.rs` carries the actions
+//! out until the member runs, and `consensus/src/member/admission` from then on.
 //!
 //! ```text
 //!                   +--> restoring -------------------------+

@@ -5,13 +5,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use kvorum_backup::{
     Access, AutomaticRestore, BUMP_REVISION, Decision, Error, Executor, Location, Restored, Watch,
     Watched, WitnessLocation, utc,
 };
 use kvorum_consensus::{
-    BackupWait, Bootstrap, BootstrapError, Clock, Identity, Takeover, TakeoverError, WallClock,
-    bootstrap_member,
+    AutoRestore, BackupWait, Bootstrap, BootstrapError, Clock, Identity, Takeover, TakeoverError,
+    WallClock, bootstrap_member,
 };
 use kvorum_disk::{Disk, RealDisk};
 use kvorum_etcd_data::{DataError, EtcdData};
@@ -72,8 +73,6 @@ struct Shared {
     watch: Mutex<Watch>,
     /// The settings and the decision of the last look at the location that has allowed a restore.
     decided: Mutex<Option<(AutomaticRestore, Decision)>>,
-    /// Set once the member's files are complete.
-    takeover: Mutex<Option<Takeover>>,
 }
 
 struct CancelOnDrop(Executor);
@@ -81,6 +80,32 @@ struct CancelOnDrop(Executor);
 impl Drop for CancelOnDrop {
     fn drop(&mut self) {
         self.0.cancel();
+    }
+}
+
+impl AutoRestore for Restorer {
+    fn watch(&self, needs_backup: bool) -> BoxFuture<'_, Result<(), BackupWait>> {
+        let watching = self.blocking(move |shared, executor| match shared.location(executor)? {
+            Some(location) => shared.watch(&location, needs_backup),
+            // A file has no writer to watch for.
+            None => Ok(Ok(())),
+        });
+        async { watching.await.map_err(|error| BackupWait::Failed(error.to_string()))? }.boxed()
+    }
+
+    fn restore(&self, identity: Identity) -> BoxFuture<'_, Result<Takeover, String>> {
+        let this = self.clone();
+        let restoring = self.blocking(move |shared, executor| match shared.location(executor)? {
+            Some(location) => {
+                let (settings, takeover) = shared.restore_location(&location, &identity)?;
+                Ok(this.takeover_of(settings, takeover))
+            }
+            None => {
+                let nothing_to_record: Takeover = Arc::new(|| async { Ok(()) }.boxed());
+                shared.restore_file(&identity).map(|()| nothing_to_record)
+            }
+        });
+        async { restoring.await.map_err(|error| error.to_string()) }.boxed()
     }
 }
 
@@ -100,40 +125,7 @@ impl Restorer {
             wal: spec.wal.clone(),
             watch: Mutex::default(),
             decided: Mutex::default(),
-            takeover: Mutex::default(),
         }))
-    }
-
-    /// Succeeds once a restore may begin. A file has no writer to watch for.
-    pub(in crate::member) async fn watch(&self, needs_backup: bool) -> Result<(), BackupWait> {
-        let watching = self.blocking(move |shared, executor| match shared.location(executor)? {
-            Some(location) => shared.watch(&location, needs_backup),
-            None => Ok(Ok(())),
-        });
-        watching.await.map_err(|error| BackupWait::Failed(error.to_string()))?
-    }
-
-    /// Creates the files of the member.
-    pub(in crate::member) async fn restore(&self, identity: &Identity) -> Result<(), String> {
-        let identity = identity.clone();
-        let this = self.clone();
-        let restoring = self.blocking(move |shared, executor| match shared.location(executor)? {
-            Some(location) => {
-                let (settings, takeover) = shared.restore_location(&location, &identity)?;
-                Ok(this.takeover_of(settings, takeover))
-            }
-            None => {
-                let nothing_to_record: Takeover = Arc::new(|| async { Ok(()) }.boxed());
-                shared.restore_file(&identity).map(|()| nothing_to_record)
-            }
-        });
-        *self.0.takeover.lock() = Some(restoring.await.map_err(|error| error.to_string())?);
-        Ok(())
-    }
-
-    /// The last step of a restore that this start has made.
-    pub(in crate::member) fn take_takeover(&self) -> Option<Takeover> {
-        self.0.takeover.lock().take()
     }
 
     fn takeover_of(

@@ -1,4 +1,6 @@
-//! The start of a member: locks, ports, data, threads, background tasks.
+//! The start of a server, in six steps: settings, locks, ports, data, threads, clients.
+//!
+//! Step 4 runs the start of the consensus member, which `consensus/src/member/start/sequence.rs` has from top to bottom.
 
 use std::sync::Arc;
 
@@ -11,15 +13,16 @@ use tokio::task::JoinSet;
 use super::peer_service::PeerService;
 use super::{Running, Started};
 use crate::api::components::Components;
+use crate::config::MemberConfig;
 use crate::limits::descriptors::Descriptors;
 use crate::limits::memory::MemoryLimit;
 use crate::member::backups::{PendingBackups, open_witness};
-use crate::member::build::{Built, build};
+use crate::member::build::{Built, build, prepare};
 use crate::member::deployment::Deployment;
 use crate::member::error::StartError;
 use crate::member::open_ports::OpenPorts;
 use crate::member::root_user::{PasswordFile, RootUser};
-use crate::member::spec::MemberSpec;
+use crate::member::spec::{MemberSpec, Opening};
 use crate::member::workers::{self, WorkerThreads};
 use crate::migration::etcd_data;
 use crate::net::certificates::MemberTls;
@@ -31,17 +34,16 @@ use crate::telemetry::metrics::{Metrics, MetricsThread, observe_disk};
 impl Running {
     /// Opens the ports and then the data, and lets peers and clients in.
     pub(super) async fn open(mut spec: MemberSpec) -> Result<(Running, Started), StartError> {
-        // A mistake in the settings is refused before anything is written.
-        spec.config.check_features()?;
-        spec.config.check_role()?;
-        spec.config.check_backup()?;
-        spec.config.external.check(&spec.config.security)?;
+        // 1. Check the settings. A mistake in them is refused before anything is written.
+        check_config(&spec.config)?;
         let deployment = Deployment::of(&spec)?;
         let backups = PendingBackups::of(&spec)?;
         open_witness(&mut spec)?;
         let password_file = PasswordFile::open(&spec.config.auth)?;
         let (metrics, registry) = Metrics::new();
         metrics.features.show(&spec.config.maintenance.corruption_checks);
+
+        // 2. Lock the directories.
         let dirs = Dirs::of(&spec.config);
         let progress = spec.progress.clone();
         let descriptors = Descriptors::of_process();
@@ -54,10 +56,11 @@ impl Running {
             etcd_data::refuse(&spec.config, &disk, &dirs.wal).map_err(etcd_data_error(&dirs))?;
         }
         let mut locks = dirs.lock(&*disk).await?;
+
+        // 3. Open the ports.
         spec.config.security.check(&spec.config.network, &spec.config.gateway)?;
         let tls = MemberTls::load(&spec.config, !spec.sockets.clients.is_empty())?;
         let mut sockets = Sockets::bind(&spec.config, &spec.sockets, &tls)?;
-
         let metrics_thread = MetricsThread::start(&spec.thread_name_prefix, &spec.logs)
             .map_err(StartError::Thread)?;
         metrics_thread.spawn(tls.clone().watch(metrics.events.certificate_days.clone()));
@@ -66,14 +69,9 @@ impl Running {
         // Health checks are answered from here on, however long the data takes.
         let mut ports =
             OpenPorts::open(&spec, &memory_limit, &descriptors, &metrics_thread, &mut sockets)?;
-        let opening = async {
-            import(&spec, &disk, &dirs, &tls).await.map_err(etcd_data_error(&dirs))?;
-            progress.measure(&*disk, (&dirs.wal, &dirs.member.join("checkpoint")));
-            #[cfg(feature = "srv")]
-            crate::member::srv_discovery::discover(&mut spec, &*disk, &dirs).await?;
-            build(&spec, disk, &dirs, &sockets, &tls, metrics, memory_limit).await
-        };
-        let opened = opening.await;
+
+        // 4. Open the data, and build the components.
+        let opened = open_data(&mut spec, disk, &dirs, &sockets, &tls, metrics, memory_limit).await;
         progress.finish();
         if opened.is_err() {
             ports.close_connections().await;
@@ -81,24 +79,32 @@ impl Running {
         let built = opened?;
         // The start may have created the log's directory. If that existed, this member has its lock already.
         locks.extend(dirs.try_lock_log().unwrap_or_default());
+
+        // 5. Start the threads, and let the peers in.
         let components = built.components.clone();
-        let starting =
-            Running::start(&spec, built, locks, ports, metrics_thread, backups, sockets.peers);
+        let starting = Running::start_threads(
+            &spec,
+            built,
+            locks,
+            ports,
+            metrics_thread,
+            backups,
+            sockets.peers,
+        );
         let mut running = starting.await?;
         deployment.apply(&running.member, &mut running.tasks);
+
+        // 6. Let the clients in, and start the background tasks.
         let started = running.serve(&components, spec.services, registry, sockets.urls);
         running.tasks.spawn(workers::reload_jwks(&components));
         if let Some(file) = password_file {
-            let Components { config, member, authenticator, telemetry, .. } = components;
-            let reset_at = config.auth.reset_root_password_at;
-            let root = RootUser { file, reset_at, member, authenticator, doctor: telemetry.doctor };
-            running.tasks.spawn(root.run());
+            running.tasks.spawn(root_user(file, components).run());
         }
         Ok((running, started))
     }
 
     /// Starts the threads of a member whose data is open, and lets its peers in.
-    async fn start(
+    async fn start_threads(
         spec: &MemberSpec,
         built: Built,
         locks: Vec<Box<dyn DiskLock>>,
@@ -157,6 +163,43 @@ impl Running {
     }
 }
 
+fn check_config(config: &MemberConfig) -> Result<(), StartError> {
+    config.check_features()?;
+    config.check_role()?;
+    config.check_backup()?;
+    Ok(config.external.check(&config.security)?)
+}
+
+/// Opens the member's data, and builds its components. Clients wait at the ports meanwhile.
+async fn open_data(
+    spec: &mut MemberSpec,
+    disk: Arc<dyn Disk>,
+    dirs: &Dirs,
+    sockets: &Sockets,
+    tls: &MemberTls,
+    metrics: Arc<Metrics>,
+    memory_limit: MemoryLimit,
+) -> Result<Built, StartError> {
+    import(spec, &disk, dirs, tls).await.map_err(etcd_data_error(dirs))?;
+    spec.progress.measure(&*disk, (&dirs.wal, &dirs.member.join("checkpoint")));
+    #[cfg(feature = "srv")]
+    crate::member::srv_discovery::discover(spec, &*disk, dirs).await?;
+    let prepared = prepare(spec, disk, dirs, &metrics, memory_limit)?;
+    let opening = Opening {
+        spec,
+        disk: prepared.disk.clone(),
+        dirs,
+        sockets,
+        tls,
+        credentials: prepared.credentials.clone(),
+        metrics: &metrics,
+        pool: &prepared.pool,
+        left_bytes: prepared.space.left_bytes(),
+    };
+    let opened = opening.open().await?;
+    build(spec, dirs, tls, metrics, prepared, opened)
+}
+
 /// Converts the data of an etcd in place, if there is any and the settings allow it.
 async fn import(
     spec: &MemberSpec,
@@ -176,6 +219,12 @@ async fn import(
     }
     spec.progress.measure_etcd(&**disk, &dirs.data);
     etcd_data::take_over(config, disk, &dirs.wal)
+}
+
+fn root_user(file: PasswordFile, components: Components) -> RootUser {
+    let Components { config, member, authenticator, telemetry, .. } = components;
+    let reset_at = config.auth.reset_root_password_at;
+    RootUser { file, reset_at, member, authenticator, doctor: telemetry.doctor }
 }
 
 /// The error of a data directory that an etcd has left.

@@ -1,23 +1,26 @@
-//! A machine as the host of a starting member: its way to the peers before the member has opened its log.
+//! The inputs of a start on a machine: its setup, its backups, and its way to the peers before the member has opened its log.
 
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use kvorum_consensus::{
-    Autopilot, BackupWait, Decision, Directory, Fact, Host, Identity, Lobby, NotStarted,
-    StartError, StartSettings, Workers,
+    AutoRestore, Autopilot, BackupWait, Directory, Discovery, DiscoveryError, Disks, Fact,
+    Identity, Lobby, MemberSetup, NotStarted, StartEvent, StartInputs, Started, Takeover, Workers,
 };
 use kvorum_proto::peer::{DiscoverReply, DiscoveredMember, JoinReply, Newcomer};
 use openraft_rt::AsyncRuntime;
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::backups::Restorer;
 use super::disk_layout::DATA_DIR;
 use super::flags::peer_urls;
+use super::handshake::Endpoint;
 use super::node::Node;
-use super::{SimMember, World, start_member};
+use super::{SimMember, World};
 use crate::machine_id::MachineId;
 use crate::runtime::SimRuntime;
 use crate::workload::connection::ClientWorld;
@@ -31,9 +34,8 @@ const RESTART_DELAY: Duration = Duration::from_millis(500);
 /// A file of another program in the directory of the log. A member that gives up its data has to leave it.
 const FOREIGN_FILE: &str = "notes";
 
-/// The error of a member that the cluster does not list.
-#[derive(Debug)]
-pub(super) struct NotListed;
+/// The only error of a machine's discovery.
+const NOT_LISTED: &str = "the cluster does not list this member";
 
 /// One start on a machine. Without autopilot, its operator lists all other machines.
 struct Machine<'a> {
@@ -43,6 +45,8 @@ struct Machine<'a> {
     /// True if [`FOREIGN_FILE`] was created before the start.
     has_foreign_file: bool,
     restorer: Arc<Restorer>,
+    /// The disks of the last setup, in a run with small disks.
+    disks: Mutex<Option<Arc<Disks>>>,
 }
 
 impl World {
@@ -61,8 +65,9 @@ impl World {
         &self,
         id: MachineId,
         autopilot: Option<&Autopilot>,
-    ) -> Result<(SimMember, Workers), NotStarted<NotListed>> {
-        let directory = self.directory(id).ok_or(NotStarted::Host(NotListed))?;
+    ) -> Result<(SimMember, Workers), NotStarted> {
+        let directory =
+            self.directory(id).ok_or_else(|| NotStarted::Discovery(NOT_LISTED.into()))?;
         let force_new_cluster = self.node_is(id, |node| node.is_forced);
         if force_new_cluster {
             // The operator gives the flag on purpose, also to a member that has been forced before.
@@ -77,30 +82,41 @@ impl World {
         if autopilot.is_some() {
             self.change_node(id, |node| node.held = node.newest_entry());
         }
-        let restorer = Restorer::new(self, id);
-        let machine = Machine { world: self, me: id, autopilot, has_foreign_file, restorer };
-        loop {
-            let settings = StartSettings {
+        let machine = Machine {
+            world: self,
+            me: id,
+            autopilot,
+            has_foreign_file,
+            restorer: Restorer::new(self, id),
+            disks: Mutex::default(),
+        };
+        let make_setup = |identity, is_forced| machine.setup(identity, is_forced);
+        let Started { member, workers, .. } = loop {
+            let inputs = StartInputs {
+                directory: directory.clone(),
                 configured: self.configured(id),
                 force_new_cluster,
                 autopilot: autopilot.cloned(),
                 election_timeout: self.profile().election_timeout_of(id),
+                discovery: &machine,
+                backups: Some(&machine),
+                orchestrator: None,
+                report: &|event| machine.report(event),
             };
-            match kvorum_consensus::start_member::<SimRuntime, _>(&machine, &directory, &settings)
-                .await
-            {
+            match SimMember::start(&inputs, &make_setup).boxed().await {
                 Err(NotStarted::NoMemberList(_)) => SimRuntime::sleep(RESTART_DELAY).await,
-                started => return started,
+                started => break started?,
             }
+        };
+        if let Some(disks) = machine.disks.lock().take() {
+            drop(SimRuntime::spawn(self.clone().watch_disks(id, member.clone(), disks)));
         }
+        Ok((member, workers))
     }
 }
 
-impl Host for Machine<'_> {
-    type Opened = (SimMember, Workers);
-    type Error = NotListed;
-
-    async fn open(&self, identity: Identity, is_forced: bool) -> Result<Self::Opened, StartError> {
+impl Machine<'_> {
+    fn setup(&self, identity: Identity, is_forced: bool) -> MemberSetup<Endpoint> {
         let Machine { world, me: id, autopilot, has_foreign_file, .. } = *self;
         let foreign = world.wal_dir(id).join(FOREIGN_FILE);
         if has_foreign_file && world.node_is(id, |node| node.disk.contents(&foreign).is_err()) {
@@ -122,27 +138,34 @@ impl Host for Machine<'_> {
         setup.settings.force_new_cluster = is_forced;
         let disks = world.state().nodes.get(&id).and_then(|node| world.disks_of(node));
         setup.disk = disks.as_ref().map_or(setup.disk, |disks| disks.disk());
-        let opened = start_member(setup).await;
-        if let Ok((member, _)) = &opened {
-            self.restorer.take_takeover().into_iter().for_each(|it| member.set_takeover(it));
-            if let Some(disks) = disks {
-                drop(SimRuntime::spawn(world.clone().watch_disks(id, member.clone(), disks)));
-            }
-        }
-        // The autopilot continues after some errors, so nothing else would check them.
-        if let (Err(error), Some(_)) = (&opened, autopilot) {
-            world.record_refusal(id, error.to_string(), world.explains_start(id, error));
-        }
-        opened
+        *self.disks.lock() = disks;
+        setup
     }
 
-    fn listed_urls(&self) -> Result<Vec<String>, NotListed> {
+    fn report(&self, event: StartEvent<'_>) {
+        let Machine { world, me: id, .. } = *self;
+        match event {
+            StartEvent::Decided(decision) => world.record_decision(id, decision),
+            // A member that waits for its peers has looked at its log.
+            StartEvent::Waiting(_) => drop(world.record_rot_found(id)),
+            StartEvent::WaitEnded => world.change_node(id, |node| node.lobby = None),
+            // The autopilot continues after some errors, so nothing else would check them.
+            StartEvent::OpenFailed(error) if self.autopilot.is_some() => {
+                world.record_refusal(id, error.to_string(), world.explains_start(id, error));
+            }
+            StartEvent::OpenFailed(_) => {}
+        }
+    }
+}
+
+impl Discovery for Machine<'_> {
+    fn listed_urls(&self) -> Result<Vec<String>, DiscoveryError> {
         let others = self.world.machines().into_iter().filter(|id| *id != self.me);
         Ok(others.flat_map(peer_urls).collect())
     }
 
-    async fn ask_for_members(&self, url: &str) -> io::Result<DiscoverReply> {
-        let asking = async {
+    fn ask_for_members<'a>(&'a self, url: &'a str) -> BoxFuture<'a, io::Result<DiscoverReply>> {
+        let asking = async move {
             let peer = self.world.reach(self.me, url).await?;
             let member = self.world.member(peer).ok_or(io::ErrorKind::ConnectionRefused)?;
             let (reply, replied) = oneshot::channel();
@@ -150,44 +173,42 @@ impl Host for Machine<'_> {
             self.world.spawn_on(peer, answering.boxed());
             replied.await.map_err(io::Error::other)
         };
-        let answered = SimRuntime::timeout(DISCOVERY_TIMEOUT, asking.boxed()).await;
-        answered.map_err(|_| io::ErrorKind::TimedOut)?
+        Box::pin(async move {
+            let answered = SimRuntime::timeout(DISCOVERY_TIMEOUT, asking.boxed()).await;
+            answered.map_err(|_| io::ErrorKind::TimedOut)?
+        })
     }
 
-    fn find_self(&self, members: &[DiscoveredMember]) -> Result<DiscoveredMember, NotListed> {
+    fn find_self(&self, members: &[DiscoveredMember]) -> Result<DiscoveredMember, DiscoveryError> {
         let own = members.iter().find(|member| member.peer_urls == peer_urls(self.me));
-        own.cloned().ok_or(NotListed)
+        own.cloned().ok_or_else(|| NOT_LISTED.into())
     }
 
-    async fn ask_to_join(&self, url: &str, request: Newcomer) -> io::Result<JoinReply> {
+    fn ask_to_join<'a>(
+        &'a self,
+        url: &'a str,
+        request: Newcomer,
+    ) -> BoxFuture<'a, io::Result<JoinReply>> {
         let profile = self.world.profile();
         let name = self.world.name_of(self.me);
         let is_observer = profile.switches.is_observer(name, profile.member_count);
-        self.world.ask_to_join(self.me, url, Newcomer { is_observer, ..request }).await
+        self.world.ask_to_join(self.me, url, Newcomer { is_observer, ..request }).boxed()
     }
 
-    async fn serve_lobby(&self, lobby: Arc<Lobby>) -> NotListed {
-        self.world.change_node(self.me, |node| node.lobby = Some(lobby));
-        std::future::pending().await
+    fn serve_lobby(&self, lobby: Arc<Lobby>) -> BoxFuture<'_, DiscoveryError> {
+        Box::pin(async move {
+            self.world.change_node(self.me, |node| node.lobby = Some(lobby));
+            std::future::pending().await
+        })
+    }
+}
+
+impl AutoRestore for Machine<'_> {
+    fn watch(&self, _needs_backup: bool) -> BoxFuture<'_, Result<(), BackupWait>> {
+        self.restorer.clone().watch().boxed()
     }
 
-    async fn watch_backups(&self, _needs_backup: bool) -> Result<(), BackupWait> {
-        self.restorer.clone().watch().await
-    }
-
-    async fn restore(&self, identity: &Identity) -> Result<(), String> {
-        self.restorer.clone().restore(identity.clone()).await
-    }
-
-    fn count(&self, decision: Decision) {
-        self.world.record_decision(self.me, decision);
-    }
-
-    fn show_wait(&self, reason: Option<&str>) {
-        match reason {
-            // A member that waits for its peers has looked at its log.
-            Some(_) => drop(self.world.record_rot_found(self.me)),
-            None => self.world.change_node(self.me, |node| node.lobby = None),
-        }
+    fn restore(&self, identity: Identity) -> BoxFuture<'_, Result<Takeover, String>> {
+        self.restorer.clone().restore(identity).boxed()
     }
 }

@@ -22,7 +22,6 @@ use prost::Message;
 
 use super::disk_layout::DATA_DIR;
 use super::handshake::Endpoint;
-use super::host::NotListed;
 use super::node::Node;
 use super::workers::{run_hub, run_worker};
 use super::{CLUSTER, SimMember, World, excuse};
@@ -180,9 +179,10 @@ impl World {
         }
     }
 
-    fn not_started(&self, id: MachineId, why: NotStarted<NotListed>) {
+    fn not_started(&self, id: MachineId, why: NotStarted) {
         let why = match why {
-            NotStarted::Host(NotListed) => NotStarted::Member(StartError::Removed),
+            // The cluster does not list the member.
+            NotStarted::Discovery(_) => NotStarted::Member(StartError::Removed),
             why => why,
         };
         let is_removed = matches!(why, NotStarted::Member(StartError::Removed));

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use kvorum_policy::lifecycle::{Action, AttemptEnd, Event, Exit};
 
-use super::Lifecycle;
+use super::Admission;
 use crate::environment::{Environment, FatalError};
 use crate::member::files::formats::RESTORING;
 use crate::raft::TakeoverError;
 
-impl<E: Environment> Lifecycle<E> {
+impl<E: Environment> Admission<E> {
     /// Returns only if the member has to exit, or its disk fails. Call it once the member votes.
     pub(super) async fn run_attempt(&self) -> Result<Exit, FatalError> {
         let attempt = &self.raft.attempt;
@@ -54,7 +54,7 @@ impl<E: Environment> Lifecycle<E> {
     /// False if the attempt is lost. After a failed request it is still pending, and tries again.
     async fn take_over(&self) -> Result<bool, FatalError> {
         let attempt = &self.raft.attempt;
-        // The host sets it right after the member is open.
+        // The start sets it right after the member is open.
         let Some(takeover) = attempt.takeover.get() else { return Ok(true) };
         match takeover().await {
             Ok(()) => {

@@ -10,7 +10,7 @@ use kvorum_policy::lifecycle::{Action, Event, FirstStart, OtherCluster};
 use kvorum_proto::peer;
 use kvorum_types::MemberId;
 
-use super::Lifecycle;
+use super::Admission;
 use crate::environment::Environment;
 use crate::peers::Refusal;
 use crate::peers::messages::{codec, membership};
@@ -18,7 +18,7 @@ use crate::peers::messages::{codec, membership};
 /// The interval for checking whether Raft has reported its first voters.
 const REPORT_INTERVAL: Duration = Duration::from_millis(1);
 
-impl<E: Environment> Lifecycle<E> {
+impl<E: Environment> Admission<E> {
     /// Asks in rounds until the member may vote, or has to exit.
     pub(super) async fn ask_about_first_start(&self) -> Action {
         let began = self.raft.now();

@@ -32,8 +32,8 @@ use crate::storage::Transfers;
 
 pub(crate) use self::saver::Saver;
 
-/// The life cycle of a running member.
-pub(crate) struct Lifecycle<E: Environment> {
+/// Decides when a running member may vote, and when it has to exit.
+pub(crate) struct Admission<E: Environment> {
     raft: Arc<RaftMember<E>>,
     health: Arc<Health<E>>,
     peers: Arc<Peers<E::Transport>>,
@@ -45,12 +45,12 @@ pub(crate) struct Lifecycle<E: Environment> {
     state: Mutex<State>,
 }
 
-impl<E: Environment> Lifecycle<E> {
-    /// The life cycle of a member that has opened its log in `state`. It uses the directory and the worker of the `saver`.
-    pub(crate) fn new(changes: &Changes<E>, saver: &Saver<E>, state: State) -> Lifecycle<E> {
+impl<E: Environment> Admission<E> {
+    /// The admission of a member that has opened its log in `state`. It uses the directory and the worker of the `saver`.
+    pub(crate) fn new(changes: &Changes<E>, saver: &Saver<E>, state: State) -> Admission<E> {
         let Changes { raft, health, configure, .. } = changes;
         let settings = &raft.settings;
-        Lifecycle {
+        Admission {
             raft: raft.clone(),
             health: health.clone(),
             peers: raft.peers.clone(),

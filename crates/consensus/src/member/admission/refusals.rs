@@ -15,7 +15,7 @@ use kvorum_policy::lifecycle::{Action, Event, Exit, Force, Refusals, Wait};
 use kvorum_policy::witness::WITNESS;
 use kvorum_types::MemberId;
 
-use super::Lifecycle;
+use super::Admission;
 use crate::environment::Environment;
 use crate::peers::{PeerList, Refusal};
 use crate::raft::RaftMember;
@@ -39,7 +39,7 @@ pub(super) fn forced_peers<E: Environment>(raft: &RaftMember<E>) -> PeerList {
     peers.clone()
 }
 
-impl<E: Environment> Lifecycle<E> {
+impl<E: Environment> Admission<E> {
     /// Returns when the member has to exit.
     pub(super) async fn watch_refusals(&self) -> Exit {
         let mut times = ForceTimes::default();

@@ -9,11 +9,11 @@ use kvorum_proto::peer::ProbeReply;
 use kvorum_types::{MemberId, Position};
 use parking_lot::Mutex;
 
-use super::Lifecycle;
+use super::Admission;
 use crate::environment::Environment;
 use crate::peers::Refusal;
 
-impl<E: Environment> Lifecycle<E> {
+impl<E: Environment> Admission<E> {
     /// The peer URLs of this member in the member list, if it has started with others.
     pub(super) fn old_urls(&self) -> Option<Vec<String>> {
         let stored = self.peers.addresses.of(self.raft.id);

@@ -7,14 +7,14 @@ use kvorum_policy::lifecycle::{Action, Event, Exit, Opened, State};
 use kvorum_types::Position;
 use openraft::async_runtime::Select2;
 
-use super::Lifecycle;
+use super::Admission;
 use crate::environment::{Divergence, Environment, FatalError};
 use crate::member::files::formats::{OUTDATED, UNUSABLE};
 
 /// The interval for checking whether all requests for changes of members are answered.
 const ANSWER_INTERVAL: Duration = Duration::from_millis(5);
 
-impl<E: Environment> Lifecycle<E> {
+impl<E: Environment> Admission<E> {
     /// Decides what the member may do from its first moment on, and returns the task that does the rest. Call it before Raft
     /// runs. `force_entry` is the last entry of a force, if that entry is not applied yet.
     pub(crate) fn begin(self, force_entry: Option<Position>) -> impl Future<Output = ()> + Send {

@@ -1,9 +1,20 @@
-//! The start of a member, from its directory to its running tasks. Begin with `identity`, and then read `sequence`.
+//! The start of a member. `sequence` has all its steps in order, and the other modules have the details of one step each.
+//!
+//! | step | modules |
+//! |---|---|
+//! | what the caller supplies | `inputs` |
+//! | 1, 2: examine and decide | `flags` |
+//! | 3: find the identity | `identity`; with autopilot, `search` and `lobby` |
+//! | 4: open the log | `open` |
+//! | 5: open the state | `rebuild`, `replay`, `startup_workers` |
+//! | 6: force a new cluster | `force` |
+//! | 7: build Raft and the components | `raft_setup`, `assembly`, `workers` |
 
 mod assembly;
+mod flags;
 mod force;
-mod host;
 mod identity;
+mod inputs;
 mod lobby;
 mod open;
 mod raft_setup;
@@ -14,7 +25,9 @@ mod sequence;
 mod startup_workers;
 mod workers;
 
-pub use self::host::{BackupWait, Host, Identity, NotStarted, StartSettings};
-pub use self::identity::start_member;
+pub use self::inputs::{
+    AutoRestore, BackupWait, Discovery, DiscoveryError, Identity, MakeSetup, NotStarted,
+    StartEvent, StartInputs,
+};
 pub use self::lobby::Lobby;
-pub(crate) use self::sequence::start;
+pub(crate) use self::sequence::{Outcome, open_member, start};

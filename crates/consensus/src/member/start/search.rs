@@ -13,11 +13,11 @@ use kvorum_proto::peer::join_reply::Outcome;
 use kvorum_proto::peer::{FormerIdentity, Joined, Newcomer, Node};
 use kvorum_types::MemberId;
 
-use super::host::{BackupWait, Host};
+use super::inputs::{BackupWait, StartEvent, StartInputs};
 use super::lobby::Lobby;
 use crate::environment::{Autopilot, Clock, Runtime, random};
+use crate::member::files::Found;
 use crate::member::files::formats::{ID, MEMBERS_WITH_DATA};
-use crate::member::files::{Directory, Found};
 use crate::membership::autopilot::orchestrator::ask_repeatedly;
 
 /// The number of requests to each peer in an election timeout.
@@ -31,9 +31,8 @@ const WARNING_ELECTIONS: u32 = 30;
 const URLS_MAX: usize = 256;
 
 /// One search, from its first request to the action that ends it.
-pub(super) struct Searcher<'a, H> {
-    host: &'a H,
-    directory: &'a Directory,
+pub(super) struct Searcher<'a> {
+    inputs: &'a StartInputs<'a>,
     lobby: &'a Lobby,
     state: &'a State,
     flags: Flags,
@@ -49,24 +48,23 @@ pub(super) struct Searcher<'a, H> {
     warns_at: Duration,
 }
 
-impl<'a, H: Host> Searcher<'a, H> {
+impl<'a> Searcher<'a> {
     /// Draws an id. An empty member saves it, so that it keeps the id after a crash.
     pub(super) fn new<R: Runtime>(
-        host: &'a H,
-        directory: &'a Directory,
+        inputs: &'a StartInputs<'a>,
         lobby: &'a Lobby,
         found: &'a Found,
         flags: Flags,
         autopilot: &Autopilot,
-    ) -> io::Result<Searcher<'a, H>> {
+    ) -> io::Result<Searcher<'a>> {
+        let directory = &inputs.directory;
         let ids =
             found.ids.map(|it| FormerIdentity { cluster_id: it.cluster.0, member_id: it.member.0 });
         let former = found.state.problem().map(|_| ids.unwrap_or_default());
         let Autopilot { name, peer_urls, listed, restores, .. } = autopilot.clone();
         let with_data = directory.read(&MEMBERS_WITH_DATA)?.unwrap_or_default();
         let mut searcher = Searcher {
-            host,
-            directory,
+            inputs,
             lobby,
             state: &found.state,
             flags,
@@ -94,10 +92,10 @@ impl<'a, H: Host> Searcher<'a, H> {
     /// the members with data that this member has to remember then.
     pub(super) async fn run<R: Runtime>(mut self) -> io::Result<(Action, MembersWithData)> {
         let pause = self.flags.election_timeout / REQUESTS_PER_ELECTION;
-        let host = self.host;
+        let discovery = self.inputs.discovery;
         let ask = |url: String, request: Newcomer, delay: Duration| async move {
             R::sleep(delay).await;
-            (host.ask_to_join(&url, request).await, url)
+            (discovery.ask_to_join(&url, request).await, url)
         };
         let mut asked = BTreeSet::new();
         let mut asking = FuturesUnordered::new();
@@ -168,13 +166,13 @@ impl<'a, H: Host> Searcher<'a, H> {
 
     fn take_id(&mut self, id: MemberId) -> io::Result<()> {
         self.facts.own.id = id.0;
-        if self.former.is_none() { self.directory.write(&ID, &Some(id)) } else { Ok(()) }
+        if self.former.is_none() { self.inputs.directory.write(&ID, &Some(id)) } else { Ok(()) }
     }
 
     /// Adds the time and the members that have called, saves a change, and updates this member's answer to its peers.
     fn update_facts(&mut self) -> io::Result<()> {
         self.facts.elapsed = self.clock.now();
-        if self.host.orchestrator().is_some() && self.facts.elapsed >= self.counts_pods_at {
+        if self.inputs.orchestrator.is_some() && self.facts.elapsed >= self.counts_pods_at {
             self.facts.pods = Pods::NotAsked;
         }
         if self.facts.elapsed >= self.watches_backups_at {
@@ -182,7 +180,7 @@ impl<'a, H: Host> Searcher<'a, H> {
         }
         self.record_callers();
         if self.facts.with_data != self.saved_with_data && self.former.is_none() {
-            self.directory.write_or_remove(&MEMBERS_WITH_DATA, &self.facts.with_data)?;
+            self.inputs.directory.write_or_remove(&MEMBERS_WITH_DATA, &self.facts.with_data)?;
             self.saved_with_data = self.facts.with_data.clone();
         }
         if self.facts.must_join(&self.flags) {
@@ -201,7 +199,7 @@ impl<'a, H: Host> Searcher<'a, H> {
     }
 
     async fn count_pods<R: Runtime>(&mut self) {
-        let Some(orchestrator) = self.host.orchestrator() else { return };
+        let Some(orchestrator) = self.inputs.orchestrator else { return };
         self.facts.pods =
             ask_repeatedly::<R>(orchestrator).await.map_or(Pods::Unknown, Pods::Known);
         self.counts_pods_at = self.clock.now() + RETRY_ELECTIONS * self.flags.election_timeout;
@@ -210,7 +208,11 @@ impl<'a, H: Host> Searcher<'a, H> {
     /// The search continues between two looks, so a member joins its cluster as soon as that answers again.
     async fn watch_backups(&mut self, needs_backup: bool) {
         let retry_time = RETRY_ELECTIONS * self.flags.election_timeout;
-        let (backup, time) = match self.host.watch_backups(needs_backup).await {
+        let watched = match self.inputs.backups() {
+            Ok(backups) => backups.watch(needs_backup).await,
+            Err(reason) => Err(BackupWait::Failed(reason)),
+        };
+        let (backup, time) = match watched {
             Ok(()) => (BackupSource::Ready, retry_time),
             Err(BackupWait::Watching { reason, time }) => {
                 tracing::info!(
@@ -230,7 +232,7 @@ impl<'a, H: Host> Searcher<'a, H> {
     /// Shows and logs what this member waits for.
     fn report(&mut self, wait: &Wait) {
         let state = self.state.name();
-        self.host.show_wait(Some(&format!("state {state}: {wait}")));
+        (self.inputs.report)(StartEvent::Waiting(&format!("state {state}: {wait}")));
         if self.facts.elapsed < self.warns_at {
             return;
         }

@@ -1,10 +1,20 @@
-//! Starts a member: opens the log and the state, applies committed entries beyond the state, and starts Raft.
+//! The start of a member, from its directory to its running tasks. Read this file from top to bottom.
 //!
 //! ```text
-//! log opened -> state opened -(lost, and the log is purged)-> snapshot from a peer -> state opened
-//!            -> old layout removed -> committed entries beyond the state applied
-//!            -> Raft built -> tasks started -> workers returned
+//!  start        1 examine the directory <----------------------------+
+//!               2 decide: kvorum_policy::lifecycle::decide           |
+//!               3 carry the action out -- the directory has changed -+
+//!                   | an identity                                    |
+//!                   v                                                |
+//!  open_member  4 open the log ---------- corrupt, or removed -------+
+//!               5 open the state, and apply the committed entries
+//!               6 append the entries of --force-new-cluster
+//!               7 build Raft, and the components around it
+//!               8 run Raft and the tasks
 //! ```
+//!
+//! The server and the simulation both run this sequence, each with its own [`StartInputs`]. No step lets the member vote: a task of
+//! step 8 decides that, after it has asked the peers (`member/admission`).
 //!
 //! Until the workers are returned, no thread runs them, so code here that needs a worker steps it itself.
 
@@ -13,12 +23,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_machine::{self as machine, LogExtent, OpenError, RejectedState};
-use kvorum_policy::lifecycle::State;
+use kvorum_policy::lifecycle::{Action, Event, Flags, State, decide};
 use kvorum_types::Position;
 use kvorum_wal::{Log, Wal};
 
 use super::assembly::{BaseComponents, assemble};
+use super::flags;
 use super::force::{make_only_member, pending_force_entry};
+use super::identity::{self, Next};
+use super::inputs::{Identity, MakeSetup, NotStarted, StartEvent, StartInputs};
 use super::open::{self, OpenLog};
 use super::raft_setup::build_raft;
 use super::rebuild;
@@ -26,21 +39,153 @@ use super::replay::{self, Replayed};
 use super::startup_workers::StartupWorkers;
 use super::workers::build_workers;
 use crate::environment::{
-    Clock, Environment, FatalError, MemberSetup, Settings, StartError, Stop, Transport, Workers,
-    disk_error, random,
+    Clock, Environment, FatalError, MemberSetup, Runtime, Settings, StartError, Stop, Transport,
+    Workers, disk_error, random,
 };
-use crate::member::admission::{Lifecycle, Saver};
+use crate::member::admission::{Admission, Saver};
 use crate::member::background::{store_step, tasks};
 use crate::member::components::{Components, Notifiers};
-use crate::member::files::Directory;
+use crate::member::files::{Directory, Found, state_after_failed_start};
 use crate::member::offline;
 use crate::snapshots::Retention;
 use crate::storage::{ApplierHandle, checkpoints};
 use crate::writes::Proposals;
 
+/// A member that runs, and what its caller needs beside it.
+pub(crate) struct Outcome<E: Environment> {
+    pub(crate) components: Arc<Components<E>>,
+    pub(crate) workers: Workers,
+    pub(crate) transport: Arc<E::Transport>,
+    pub(crate) is_joining: bool,
+}
+
+/// Starts the member in a directory. With autopilot that takes until its peers agree on its id, which may be forever.
 pub(crate) async fn start<E: Environment>(
+    inputs: &StartInputs<'_>,
+    make_setup: &MakeSetup<'_, E::Transport>,
+) -> Result<Outcome<E>, NotStarted> {
+    // 1. Examine the directory. This changes nothing.
+    let directory = &inputs.directory;
+    let flags = flags::read(inputs)?;
+    for path in directory.corrupt_files() {
+        tracing::warn!(
+            path = %path.display(),
+            "a file of this member is corrupt: treating its content as unknown; check the disk"
+        );
+    }
+    let mut found = directory.examine()?;
+    flags::warn_of_ignored_force(inputs, &flags, &found.state);
+
+    let mut takeover = None;
+    loop {
+        // 2. Decide what a member in this state does.
+        let action = decide(&found.state, &flags, Event::Start);
+        let is_forced = action == Action::Force;
+
+        // 3. Carry the action out, until the member knows its identity.
+        let identity =
+            match Box::pin(carry_out::<E::Runtime>(action, inputs, flags, &mut found)).await? {
+                Next::Examine => {
+                    found = directory.examine()?;
+                    continue;
+                }
+                Next::Open(identity) => identity,
+                Next::OpenRestored(identity, last_step) => {
+                    takeover = Some(last_step);
+                    identity
+                }
+            };
+
+        // 4 to 8. Open the member under that identity.
+        let is_joining = !identity.initialise;
+        let setup = make_setup(identity, is_forced);
+        let transport = setup.transport.clone();
+        match Box::pin(open_member::<E>(setup)).await {
+            Ok((components, workers)) => {
+                if let Some(takeover) = takeover {
+                    components.raft.attempt.takeover.get_or_init(|| takeover);
+                }
+                flags::record_force(inputs)?;
+                return Ok(Outcome { components, workers, transport, is_joining });
+            }
+            Err(error) => {
+                (inputs.report)(StartEvent::OpenFailed(&error));
+                found = examine_after_failure(directory, &found, error)?;
+            }
+        }
+    }
+}
+
+/// Carries out an action of the life cycle, and those that the peers' answers lead to.
+async fn carry_out<R: Runtime>(
+    action: Action,
+    inputs: &StartInputs<'_>,
+    flags: Flags,
+    found: &mut Found,
+) -> Result<Next, NotStarted> {
+    let action = match action {
+        Action::AskForMemberList => {
+            let asking = identity::ask_for_member_lists(inputs.discovery, &found.state, &flags);
+            asking.await.map_err(NotStarted::Discovery)?
+        }
+        action => action,
+    };
+    match (action, &inputs.autopilot) {
+        (Action::Open | Action::Force, _) => {
+            Ok(Next::Open(identity::from_log(inputs, &found.state)?))
+        }
+        (Action::Bootstrap, _) => {
+            // Only the check of `--initial-cluster` matters here.
+            inputs.discovery.listed_urls().map_err(NotStarted::Discovery)?;
+            let Identity { cluster, member, .. } = inputs.configured;
+            tracing::info!(%cluster, %member, "starting a member of a new cluster");
+            Ok(Next::Open(inputs.configured.clone()))
+        }
+        (Action::Join(joined), _) => {
+            let identity = Identity::of(joined);
+            let Identity { cluster, member, .. } = identity;
+            tracing::info!(%cluster, %member, "joining a cluster");
+            Ok(Next::Open(identity))
+        }
+        (Action::AskForId, Some(autopilot)) => {
+            identity::search::<R>(inputs, autopilot, flags, found).await
+        }
+        (Action::FinishSettingAside, _) => {
+            inputs.directory.finish_setting_aside().map_err(disk_error)?;
+            Ok(Next::Examine)
+        }
+        (Action::DiscardRestore, _) => {
+            inputs.directory.discard_restore().map_err(disk_error)?;
+            Ok(Next::Examine)
+        }
+        (Action::Exit(exit), _) => Err(identity::refusal(exit, found)),
+        (action, _) => unreachable!("{action:?} before the log is open, in {:?}", found.state),
+    }
+}
+
+/// The state of a directory whose member could not be opened. Corruption in the middle of the log, or a removal in it, shows only
+/// then. Any other error ends the start. So does a second such failure, which is one of the new log.
+fn examine_after_failure(
+    directory: &Directory,
+    before: &Found,
+    error: StartError,
+) -> Result<Found, StartError> {
+    let Some(state) = state_after_failed_start(&error).filter(|_| before.error.is_none()) else {
+        return Err(error);
+    };
+    let mut found = Found { error: Some(error), ..directory.examine()? };
+    // A recorded removal also says whether it was by force, which the error does not.
+    if !matches!(found.state, State::Removed { .. }) {
+        found.state = state;
+    }
+    Ok(found)
+}
+
+/// Opens a member whose identity is known.
+pub(crate) async fn open_member<E: Environment>(
     setup: MemberSetup<E::Transport>,
 ) -> Result<(Arc<Components<E>>, Workers), StartError> {
+    // 4. Open the log, or create it.
     check(&setup.settings)?;
     let directory = Directory::of(&setup);
     let OpenLog { wal: opened, mut state, starts } = open::open_log::<E>(&directory, &setup)?;
@@ -51,12 +196,14 @@ pub(crate) async fn start<E: Environment>(
     let incarnation = recovered.identity.incarnation;
     transport.opened(incarnation);
 
+    // 5. Open the state, and apply the committed entries after it.
     let mut startup = StartupWorkers::new::<E::Runtime>(writer, reader);
     let opened = open_and_replay::<E>(&setup, &log, &stop, &mut startup).await?;
     let machine::Opened { machine, maintainer, checkpoints, .. } = opened;
     open::check_not_removed(&machine, settings.id)?;
+
+    // 6. Append the entries of a force. An earlier start with the flag may have been interrupted before its entry was applied.
     let run_id = random::<E::Runtime>().max(1);
-    // An earlier start with the flag may have been interrupted before its entry was applied.
     let forced = match settings.force_new_cluster {
         true => make_only_member(settings, run_id, &machine, &log, &mut startup).await?,
         false => pending_force_entry(settings.id, &machine, &log, &mut startup).await?,
@@ -66,12 +213,12 @@ pub(crate) async fn start<E: Environment>(
         state = State::Forced;
     }
 
+    // 7. Build Raft, and the components around it.
     let clock = Arc::new(setup.clock.clone().unwrap_or_else(Clock::start::<E::Runtime>));
     let notifier = notifiers.checkpointer.clone();
     let (checkpointer, schedule, transfers) =
         checkpoints::new(checkpoints, Some(log.clone()), clock.clone(), notifier, stop.clone());
     startup.checkpointer = Some(checkpointer);
-
     let proposals = Proposals::new::<E>(&setup, incarnation, log.clone(), clock);
     let base = BaseComponents {
         proposals: Arc::new(proposals),
@@ -94,23 +241,25 @@ pub(crate) async fn start<E: Environment>(
         Saver::load(directory, components.pilot.clone(), transfers, open::is_in_attempt(&machine));
     let saver = saver.map_err(disk_error)?;
     let workers = build_workers(&components, startup, machine, maintainer);
-    let lifecycle = Lifecycle::new(&components.changes, &saver, state);
-    run(&components, lifecycle, saver, forced);
+
+    // 8. Run Raft and the tasks.
+    let admission = Admission::new(&components.changes, &saver, state);
+    run(&components, admission, saver, forced);
     Ok((components, workers))
 }
 
-/// Starts Raft and all tasks. The life cycle decides when the member may vote.
+/// Starts Raft and all tasks. The admission decides when the member may vote.
 fn run<E: Environment>(
     components: &Arc<Components<E>>,
-    lifecycle: Lifecycle<E>,
+    admission: Admission<E>,
     saver: Saver<E>,
     force_entry: Option<Position>,
 ) {
     let Components { raft, snapshots, budget, .. } = &**components;
-    let lifecycle_task = lifecycle.begin(force_entry);
+    let admission_task = admission.begin(force_entry);
     raft.openraft.run();
     tasks::spawn_all(components);
-    raft.spawn(lifecycle_task);
+    raft.spawn(admission_task);
     raft.spawn(saver.run());
     raft.spawn(snapshots.clone().purge_after_checkpoints());
     raft.spawn(snapshots.clone().purge_after_catch_ups());

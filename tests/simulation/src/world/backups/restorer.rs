@@ -34,7 +34,6 @@ pub(in crate::world) struct Restorer {
     watch: Mutex<Watch>,
     /// The decision that allows a restore, and the world's time at which its listing began.
     decided: Mutex<Option<(Decision, u64)>>,
-    takeover: Mutex<Option<Takeover>>,
 }
 
 /// A restore whose files are complete.
@@ -55,7 +54,6 @@ impl Restorer {
             clock,
             watch: Mutex::default(),
             decided: Mutex::default(),
-            takeover: Mutex::default(),
         })
     }
 
@@ -87,7 +85,7 @@ impl Restorer {
     pub(in crate::world) async fn restore(
         self: Arc<Self>,
         identity: Identity,
-    ) -> Result<(), String> {
+    ) -> Result<Takeover, String> {
         let (decision, decided_at) =
             self.decided.lock().take().expect("a restore follows its watch");
         self.world.record_fault("backups: restore begun", self.id);
@@ -96,19 +94,13 @@ impl Restorer {
         let this = self.clone();
         let attempt = blocking(move || this.create(identity, decision, decided_at)).await?;
         let attempt = Arc::new(attempt);
-        // The member keeps this function, so it must not keep the restorer that has the function.
         let world = self.world.clone();
         let id = self.id;
-        *self.takeover.lock() = Some(Arc::new(move || {
+        Ok(Arc::new(move || {
             let this = Restorer::new(&world, id);
             let attempt = attempt.clone();
             blocking(move || this.take_over(&attempt)).boxed()
-        }));
-        Ok(())
-    }
-
-    pub(in crate::world) fn take_takeover(&self) -> Option<Takeover> {
-        self.takeover.lock().take()
+        }))
     }
 
     fn settings(&self) -> AutomaticRestore {
