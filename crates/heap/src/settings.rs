@@ -50,7 +50,7 @@ pub enum SettingsError {
     Version(u32),
     /// The text is truncated or changed.
     #[error("it is corrupt: its checksum does not match")]
-    Damaged,
+    Corrupt,
     /// A line with an unknown setting or a malformed value.
     #[error("line {line} is not a setting: {text:?}")]
     Line {
@@ -155,14 +155,14 @@ impl Settings {
             return Err(SettingsError::Version(version));
         }
         if bytes.len() > SETTINGS_BYTES_MAX {
-            return Err(SettingsError::Damaged);
+            return Err(SettingsError::Corrupt);
         }
-        let text = str::from_utf8(bytes).map_err(|_| SettingsError::Damaged)?;
+        let text = str::from_utf8(bytes).map_err(|_| SettingsError::Corrupt)?;
         let sealed = text.strip_suffix('\n').and_then(|text| text.rfind('\n'));
         let (body, seal) =
-            sealed.and_then(|end| text.split_at_checked(end + 1)).ok_or(SettingsError::Damaged)?;
+            sealed.and_then(|end| text.split_at_checked(end + 1)).ok_or(SettingsError::Corrupt)?;
         if seal != format!("{CHECKSUM} {:08x}\n", crc32c::crc32c(body.as_bytes())) {
-            return Err(SettingsError::Damaged);
+            return Err(SettingsError::Corrupt);
         }
         let mut settings = Settings::default();
         for (number, line) in body.lines().enumerate().skip(1) {

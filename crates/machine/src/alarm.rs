@@ -166,7 +166,7 @@ fn touches_data(kind: CommandKind) -> bool {
         | CommandKind::MemberObserve
         | CommandKind::Alarm
         | CommandKind::Downgrade
-        | CommandKind::RaiseLevel
+        | CommandKind::RaiseClusterVersion
         | CommandKind::Quota
         | CommandKind::Auth => false,
     }

@@ -121,7 +121,7 @@ pub(crate) fn check(
         | CommandKind::LeaseExpire
         | CommandKind::LeaseCheckpoint
         | CommandKind::MemberObserve
-        | CommandKind::RaiseLevel => {}
+        | CommandKind::RaiseClusterVersion => {}
     }
     Ok(())
 }
@@ -189,7 +189,7 @@ mod tests {
     use kvorum_proto::api::etcdserverpb::alarm_request::AlarmAction;
     use kvorum_proto::entry::{
         AuthAddUser, AuthChangePassword, AuthEnable, AuthUserRole, Batch, Entry, MemberAdd,
-        RaiseLevel,
+        RaiseClusterVersion,
     };
     use kvorum_proto::wire::{CompactionRequest, LeaseGrantRequest};
     use kvorum_types::{ClusterId, Incarnation, MemberId, Position};
@@ -349,8 +349,8 @@ mod tests {
     fn ended_access_is_refused_when_applied_only_from_its_cluster_version_on() {
         for cluster_version in [SENDER_CHECKS_VERSION - 1, SENDER_CHECKS_VERSION] {
             let mut member = Restartable::new();
-            let raise = RaiseLevel { level: cluster_version, ..RaiseLevel::default() };
-            member.apply(own(CommandKind::RaiseLevel, &raise)).unwrap();
+            let raise = RaiseClusterVersion { cluster_version, ..RaiseClusterVersion::default() };
+            member.apply(own(CommandKind::RaiseClusterVersion, &raise)).unwrap();
             member.add_users();
             let admitted = member.auth_state().revision();
             let add_role = |name: &str| {

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use kvorum_proto::entry::{
     CommandKind, Downgrade, MemberAdd, MemberAttributes, MemberObserve, MemberPromote,
-    MemberRemove, MemberUpdate, RaiseLevel,
+    MemberRemove, MemberUpdate, RaiseClusterVersion,
 };
 use kvorum_types::MemberId;
 use prost::Message;
@@ -21,7 +21,7 @@ pub(crate) fn apply(
     match kind {
         CommandKind::Alarm => apply_alarm(state, request),
         CommandKind::Downgrade => apply_downgrade(state, request),
-        CommandKind::RaiseLevel => raise_cluster_version(state, request),
+        CommandKind::RaiseClusterVersion => raise_cluster_version(state, request),
         _ => apply_to_members(state, kind, request),
     }
 }
@@ -82,11 +82,12 @@ fn apply_downgrade(state: &mut State, request: Bytes) -> Result<Reply, CommandEr
 }
 
 fn raise_cluster_version(state: &mut State, request: Bytes) -> Result<Reply, CommandError> {
-    let RaiseLevel { level, first_version } = RaiseLevel::decode(request)?;
-    if level > state.cluster_version {
-        state.cluster_version = level;
+    let RaiseClusterVersion { cluster_version, first_version } =
+        RaiseClusterVersion::decode(request)?;
+    if cluster_version > state.cluster_version {
+        state.cluster_version = cluster_version;
         state.first_version = first_version.into();
         state.touch();
     }
-    Ok(Reply::LevelRaised)
+    Ok(Reply::ClusterVersionRaised)
 }

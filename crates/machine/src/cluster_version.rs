@@ -6,13 +6,13 @@
 //! | cluster version | first release | adds |
 //! |---|---|---|
 //! | 0 | 0.1.0 | everything up to the command DOWNGRADE |
-//! | 1 | 0.2.0 | the commands RAISE_LEVEL and AUTH, the cluster version in the metadata, users and roles, transactions nested deeper than 48 |
+//! | 1 | 0.2.0 | the commands RAISE_CLUSTER_VERSION and AUTH, the cluster version in the metadata, users and roles, transactions nested deeper than 48 |
 //! | 2 | 0.3.0 | the commands MEMBER_OBSERVE and QUOTA |
 //! | 3 | 0.4.0 | a witness in the Raft configuration |
 //! | 4 | 0.5.0 | privileges of roles |
 //! | 5 | 0.6.0 | a stricter check of senders when a command is applied: of changes of members, and of ended accounts |
 //!
-//! The version that a cluster uses is part of the replicated state, and only the command RAISE_LEVEL changes it. A new
+//! The version that a cluster uses is part of the replicated state, and only the command RAISE_CLUSTER_VERSION changes it. A new
 //! cluster raises it to the highest version that its initial members support. An upgraded cluster raises it when a newer
 //! command is first needed, so until then the previous release can read the log, the store and the checkpoints.
 //!
@@ -72,7 +72,7 @@ pub fn of_command(kind: CommandKind) -> u32 {
         | CommandKind::MemberPromote
         | CommandKind::Alarm
         | CommandKind::Downgrade => 0,
-        CommandKind::RaiseLevel | CommandKind::Auth => 1,
+        CommandKind::RaiseClusterVersion | CommandKind::Auth => 1,
         CommandKind::MemberObserve | CommandKind::Quota => 2,
     }
 }

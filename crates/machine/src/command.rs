@@ -9,7 +9,7 @@ use bytes::Bytes;
 use kvorum_auth::AuthError;
 use kvorum_mvcc as mvcc;
 use kvorum_mvcc::Store;
-use kvorum_proto::entry::{Batch, Command, CommandKind, Entry, RaiseLevel};
+use kvorum_proto::entry::{Batch, Command, CommandKind, Entry, RaiseClusterVersion};
 use kvorum_proto::wire::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, LeaseGrantResponse,
     LeaseRevokeResponse, PutRequest, TxnRequest,
@@ -150,7 +150,7 @@ fn check(entry: &Entry, position: Position) -> Result<(), FatalError> {
             if matches!(CommandKind::try_from(kind), Err(_) | Ok(CommandKind::Unspecified)) {
                 return Err(FatalError::UnknownCommand { position, kind });
             }
-            if kind == i32::from(CommandKind::RaiseLevel) {
+            if kind == i32::from(CommandKind::RaiseClusterVersion) {
                 check_cluster_version(command, position)?;
             }
         }
@@ -160,9 +160,11 @@ fn check(entry: &Entry, position: Position) -> Result<(), FatalError> {
 
 /// Returns an error for a cluster version that this release does not support, before any of its commands appears.
 fn check_cluster_version(command: &Command, position: Position) -> Result<(), FatalError> {
-    match RaiseLevel::decode(command.request.clone()) {
-        Ok(RaiseLevel { level, first_version }) if level > CLUSTER_VERSION_MAX => {
-            Err(FatalError::UnknownLevel { position, level, first_version })
+    match RaiseClusterVersion::decode(command.request.clone()) {
+        Ok(RaiseClusterVersion { cluster_version, first_version })
+            if cluster_version > CLUSTER_VERSION_MAX =>
+        {
+            Err(FatalError::UnknownClusterVersion { position, cluster_version, first_version })
         }
         Ok(_) | Err(_) => Ok(()),
     }
@@ -208,7 +210,7 @@ fn execute(
         | CommandKind::MemberObserve
         | CommandKind::Alarm
         | CommandKind::Downgrade
-        | CommandKind::RaiseLevel => {
+        | CommandKind::RaiseClusterVersion => {
             cluster::apply(target.state, kind, request).map(Some).map_err(Failure::from)
         }
         CommandKind::Quota => apply_quota(target, &request),

@@ -68,13 +68,13 @@ pub enum FatalError {
     },
     /// The cluster now uses commands that this version does not know.
     #[error(
-        "the cluster uses cluster version {level} from entry {position} on: this member needs kvorum {first_version} or newer"
+        "the cluster uses cluster version {cluster_version} from entry {position} on: this member needs kvorum {first_version} or newer"
     )]
-    UnknownLevel {
+    UnknownClusterVersion {
         /// The position of the entry.
         position: Position,
         /// The new cluster version.
-        level: u32,
+        cluster_version: u32,
         /// The first release that supports this cluster version.
         first_version: String,
     },
@@ -87,8 +87,8 @@ impl FatalError {
     /// The revision of the corrupt record, if that is the only cause.
     pub(crate) fn corrupt_revision(&self) -> Option<Revision> {
         match self {
-            FatalError::Store(mvcc::ReadError::Damaged { revision })
-            | FatalError::Range(RangeError::Store(mvcc::ReadError::Damaged { revision })) => {
+            FatalError::Store(mvcc::ReadError::Corrupt { revision })
+            | FatalError::Range(RangeError::Store(mvcc::ReadError::Corrupt { revision })) => {
                 Some(*revision)
             }
             _ => None,

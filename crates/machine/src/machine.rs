@@ -158,7 +158,7 @@ impl Machine {
             Applying::Suspended(revision) => {
                 self.stopped = true;
                 self.suspended = None;
-                Err(FatalError::Store(ReadError::Damaged { revision }))
+                Err(FatalError::Store(ReadError::Corrupt { revision }))
             }
         }
     }

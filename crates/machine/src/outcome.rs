@@ -53,7 +53,7 @@ pub enum Reply {
     /// The target version of a downgrade was stored or cleared.
     Downgrade,
     /// The cluster version is now at least the requested one.
-    LevelRaised,
+    ClusterVersionRaised,
     /// Users, roles or permissions were changed.
     Auth,
     /// A quota was set, deleted or prepared.

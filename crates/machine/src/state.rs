@@ -103,10 +103,12 @@ pub enum StateError {
         found: u32,
     },
     /// The state belongs to a cluster that uses commands which this version does not know.
-    #[error("the state is at cluster version {level}: it needs kvorum {first_version} or newer")]
-    UnknownLevel {
+    #[error(
+        "the state is at cluster version {cluster_version}: it needs kvorum {first_version} or newer"
+    )]
+    UnknownClusterVersion {
         /// The cluster version.
-        level: u32,
+        cluster_version: u32,
         /// The first release that supports this cluster version.
         first_version: String,
     },
@@ -179,10 +181,10 @@ impl State {
         let encoded = EncodedState::decode(bytes)?;
         match encoded.format_version {
             FORMAT_VERSION_WITHOUT_CLUSTER_VERSION => {}
-            FORMAT_VERSION if encoded.level <= CLUSTER_VERSION_MAX => {}
+            FORMAT_VERSION if encoded.cluster_version <= CLUSTER_VERSION_MAX => {}
             FORMAT_VERSION => {
-                let EncodedState { level, first_version, .. } = encoded;
-                return Err(StateError::UnknownLevel { level, first_version });
+                let EncodedState { cluster_version, first_version, .. } = encoded;
+                return Err(StateError::UnknownClusterVersion { cluster_version, first_version });
             }
             found => return Err(StateError::UnknownFormatVersion { found }),
         }
@@ -203,7 +205,7 @@ impl State {
             lease_floor: encoded.lease_floor,
             second: encoded.second,
             auth: Arc::default(),
-            cluster_version: encoded.level,
+            cluster_version: encoded.cluster_version,
             first_version: encoded.first_version.into(),
             history: encoded.history,
             restored_from: decode_states(&encoded.restored_from).pop(),
@@ -233,7 +235,7 @@ impl State {
             alarms: self.alarms.shared().iter().copied().map(EncodedAlarm::from).collect(),
             quotas: self.quotas.encode(),
             downgrade: self.downgrade.as_deref().map(str::to_owned),
-            level: self.cluster_version,
+            cluster_version: self.cluster_version,
             first_version: self.first_version.as_ref().to_owned(),
             lease_floor: self.lease_floor,
             history: self.history,
@@ -294,7 +296,7 @@ struct EncodedState {
     #[prost(string, optional, tag = "8")]
     downgrade: Option<String>,
     #[prost(uint32, tag = "9")]
-    level: u32,
+    cluster_version: u32,
     #[prost(string, tag = "10")]
     first_version: String,
     #[prost(uint64, optional, tag = "11")]

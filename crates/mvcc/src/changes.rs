@@ -49,7 +49,7 @@ impl View {
                     changes.push(Change::from(stored));
                 }
             });
-            if let Err(ReadError::Damaged { revision }) = read {
+            if let Err(ReadError::Corrupt { revision }) = read {
                 changes.retain(|change| change.revision < revision);
                 if !changes.is_empty() {
                     return Ok(Changes { changes, next: Some(revision) });

@@ -60,9 +60,9 @@ pub struct CorruptionCounts {
     /// All that were found.
     pub found: u64,
     /// Those that were repaired, with or without a copy.
-    pub mended: u64,
+    pub repaired: u64,
     /// Those that are neither repaired nor superfluous now.
-    pub unmended: u64,
+    pub unrepaired: u64,
 }
 
 /// The progress of the repair of one record.
@@ -123,18 +123,18 @@ impl CorruptRecords {
             entries.by_revision.insert(revision, entry);
             entries.bytes += cost(slot);
             entries.counts.found += 1;
-            entries.counts.unmended += 1;
+            entries.counts.unrepaired += 1;
             self.set_changed();
         }
         let entry =
-            entries.by_revision.get_mut(&revision).ok_or(ReadError::Damaged { revision })?;
+            entries.by_revision.get_mut(&revision).ok_or(ReadError::Corrupt { revision })?;
         if !entry.files.iter().any(|known| known.as_ptr() == Arc::as_ptr(file)) {
             entry.files.push(Arc::downgrade(file));
         }
         match &entry.repair {
             Repair::Repaired(record) => Ok(record.clone()),
             Repair::Superfluous => Err(ReadError::Compacted),
-            Repair::Found | Repair::Missing { .. } => Err(ReadError::Damaged { revision }),
+            Repair::Found | Repair::Missing { .. } => Err(ReadError::Corrupt { revision }),
         }
     }
 
@@ -181,7 +181,7 @@ impl CorruptRecords {
         let is_gone = |entry: &Entry| entry.files.iter().all(|file| file.strong_count() == 0);
         for (_, entry) in by_revision.extract_if(.., |_, entry| is_gone(entry)) {
             *bytes -= cost(&entry.slot);
-            counts.unmended -= u64::from(entry.repair.is_unrepaired());
+            counts.unrepaired -= u64::from(entry.repair.is_unrepaired());
         }
     }
 
@@ -241,8 +241,8 @@ impl Entries {
     fn set(&mut self, revision: Revision, repair: Repair) {
         let entry = self.by_revision.get_mut(&revision);
         let Some(entry) = entry.filter(|entry| entry.repair.is_unrepaired()) else { return };
-        self.counts.unmended -= u64::from(!repair.is_unrepaired());
-        self.counts.mended += u64::from(matches!(repair, Repair::Repaired(_)));
+        self.counts.unrepaired -= u64::from(!repair.is_unrepaired());
+        self.counts.repaired += u64::from(matches!(repair, Repair::Repaired(_)));
         entry.repair = repair;
     }
 

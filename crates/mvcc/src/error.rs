@@ -29,7 +29,7 @@ pub enum ReadError {
     WouldBlock,
     /// A record cannot be read. Retry when [`StoreReader::repair_status`](crate::StoreReader::repair_status) says so.
     #[error("the record of revision {} is corrupt", revision.main)]
-    Damaged {
+    Corrupt {
         /// The revision of the record.
         revision: Revision,
     },

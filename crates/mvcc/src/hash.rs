@@ -74,7 +74,7 @@ impl View {
             hasher.add_retained(state, revision)? && hasher.add_later(state, revision)?;
         let Hasher { hash, corrupt, .. } = hasher;
         if let Some(revision) = corrupt.filter(|_| is_whole) {
-            return Err(ReadError::Damaged { revision });
+            return Err(ReadError::Corrupt { revision });
         }
         Ok(is_whole.then_some(HashResult { hash, compact_revision, revision }))
     }
@@ -114,7 +114,7 @@ impl<W: Fn() -> bool> Hasher<W> {
             *hash = crc32c::crc32c_append(*hash, &key[..key_bytes]);
             *hash = crc32c::crc32c_append(*hash, stored.record.hashed_bytes());
         });
-        let Err(ReadError::Damaged { revision }) = read else { return read };
+        let Err(ReadError::Corrupt { revision }) = read else { return read };
         self.corrupt.get_or_insert(revision);
         Ok(())
     }

@@ -30,7 +30,7 @@
 //! # Corruption
 //!
 //! Each record is verified when it is read, and a [`Scrub`] reads them all. A corrupt one fails only the reads that need
-//! it, with [`ReadError::Damaged`], until the caller [repairs](StoreReader::repair) it with a copy from elsewhere.
+//! it, with [`ReadError::Corrupt`], until the caller [repairs](StoreReader::repair) it with a copy from elsewhere.
 
 mod arena;
 mod change;

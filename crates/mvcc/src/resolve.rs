@@ -125,7 +125,7 @@ impl Content {
         match self.source.read(segment, &slots, wait_of(meter), visit) {
             Ok(()) => Ok(Some(Group::packed(&records))),
             // The read may not need the corrupt record.
-            Err(ReadError::Damaged { .. } | ReadError::Compacted) => Ok(None),
+            Err(ReadError::Corrupt { .. } | ReadError::Compacted) => Ok(None),
             Err(error) => Err(error),
         }
     }
@@ -167,7 +167,7 @@ impl Content {
             }
             admit(meter, record_bytes(&slots))?;
             match self.source.read(segment, &slots, wait_of(meter), &mut visit) {
-                Err(corrupt @ ReadError::Damaged { .. }) => outcome = outcome.and(Err(corrupt)),
+                Err(corrupt @ ReadError::Corrupt { .. }) => outcome = outcome.and(Err(corrupt)),
                 read => read?,
             }
         }

@@ -174,7 +174,7 @@ impl StoreReader {
         self.hub.requests.is_hurried()
     }
 
-    /// The progress of the repair of a record, after [`ReadError::Damaged`](crate::ReadError::Damaged).
+    /// The progress of the repair of a record, after [`ReadError::Corrupt`](crate::ReadError::Corrupt).
     pub fn repair_status(&self, revision: Revision) -> RepairStatus {
         let status = self.source().corruption.status(revision);
         if status == RepairStatus::Inspecting {

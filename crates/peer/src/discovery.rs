@@ -23,7 +23,7 @@ use hyper_util::rt::TokioIo;
 use kvorum_consensus::{PipeRx, PipeTx};
 use kvorum_pool::BufferPool;
 use kvorum_proto::peer::message::Body;
-use kvorum_proto::peer::{DiscoverReply, DiscoverRequest, JoinReply, Message, Newcomer};
+use kvorum_proto::peer::{DiscoverReply, DiscoverRequest, JoinReply, JoiningMember, Message};
 use kvorum_types::without_scheme;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
@@ -69,7 +69,7 @@ impl DiscoveryClient<'_> {
         &self,
         url: &ServerUrl,
         credentials: &JoinCredentials,
-        joining_member: &Newcomer,
+        joining_member: &JoiningMember,
     ) -> io::Result<JoinReply> {
         let (mut tx, mut rx) = self.connect(url).await?;
         within_limit(self.limits(), join::ask(&mut tx, &mut rx, credentials, joining_member)).await

@@ -133,7 +133,7 @@ pub(crate) fn reason(refusal: peer::Refusal) -> &'static str {
         peer::Refusal::Removed => "it has been removed from the cluster",
         peer::Refusal::OldIncarnation => "a newer start of it has been seen",
         peer::Refusal::TooManyConnections => "too many connections",
-        peer::Refusal::UnknownLane => "it asked for an unknown channel",
+        peer::Refusal::UnknownChannel => "it asked for an unknown channel",
     }
 }
 
@@ -151,8 +151,8 @@ pub(crate) async fn call<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
         from: local.member.0,
         to: to.0,
         incarnation: local.incarnation.0,
-        lane: channel.to_wire().into(),
-        greets: channel != Channel::Hash,
+        channel: channel.to_wire().into(),
+        has_session_handshake: channel != Channel::Hash,
     };
     let reply = exchange(handshake, reader, writer).await?;
     let found = MemberId(reply.member_id);
@@ -170,7 +170,7 @@ pub(crate) async fn call_as_joining_member<R: AsyncRead + Unpin, W: AsyncWrite +
 ) -> Result<(), HandshakeError> {
     let handshake = peer::Handshake {
         protocol_version: PROTOCOL_VERSION,
-        lane: peer::Lane::Discovery.into(),
+        channel: peer::Channel::Discovery.into(),
         ..peer::Handshake::default()
     };
     exchange(handshake, reader, writer).await.map(drop)
@@ -231,7 +231,7 @@ pub(crate) async fn answer_as_joining_member<R: AsyncRead + Unpin, W: AsyncWrite
     writer: &mut FrameWriter<W>,
 ) -> Result<Option<(MemberId, MemberId)>, HandshakeError> {
     let handshake = read(reader).await?;
-    if handshake.lane() != peer::Lane::Discovery {
+    if handshake.channel() != peer::Channel::Discovery {
         return Ok(Some((MemberId(handshake.from), MemberId(handshake.to))));
     }
     let reply = peer::HandshakeReply { accepted: true, ..peer::HandshakeReply::default() };
@@ -258,7 +258,7 @@ fn check(
     if handshake.protocol_version != PROTOCOL_VERSION {
         return Err(peer::Refusal::ProtocolVersion);
     }
-    if handshake.lane() == peer::Lane::Discovery {
+    if handshake.channel() == peer::Channel::Discovery {
         return Ok(Caller::Joining);
     }
     if handshake.cluster_id != local.cluster.0 {
@@ -268,13 +268,13 @@ fn check(
         return Err(peer::Refusal::WrongMember);
     }
     let member = MemberId(handshake.from);
-    let channel = Channel::from_wire(handshake.lane()).ok_or(peer::Refusal::UnknownLane)?;
+    let channel = Channel::from_wire(handshake.channel()).ok_or(peer::Refusal::UnknownChannel)?;
     match channel {
         // A caller with this member's own id is a second process with the same identity.
         Channel::Hash if member == local.member => return Err(peer::Refusal::WrongMember),
         Channel::Hash if is_removed(member) => return Err(peer::Refusal::Removed),
         Channel::Hash => {}
-        _ if !handshake.greets => return Err(peer::Refusal::ProtocolVersion),
+        _ if !handshake.has_session_handshake => return Err(peer::Refusal::ProtocolVersion),
         _ => {}
     }
     Ok(Caller::Member { member, channel })
@@ -368,15 +368,15 @@ mod tests {
     #[test]
     fn a_caller_that_announces_no_session_handshake_is_too_old() {
         for channel in [Channel::Append, Channel::Control, Channel::Forward, Channel::Snapshot] {
-            let checked = |greets| {
+            let checked = |has_session_handshake| {
                 let handshake = peer::Handshake {
                     protocol_version: PROTOCOL_VERSION,
                     cluster_id: CALLER.cluster.0,
                     from: CALLER.member.0,
                     to: CALLEE.member.0,
                     incarnation: CALLER.incarnation.0,
-                    lane: channel.to_wire().into(),
-                    greets,
+                    channel: channel.to_wire().into(),
+                    has_session_handshake,
                 };
                 check(CALLEE, is_removed, &handshake)
             };

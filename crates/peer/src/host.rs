@@ -3,7 +3,7 @@
 use std::future::Future;
 
 use kvorum_consensus::Channel;
-use kvorum_proto::peer::{DiscoverReply, JoinReply, Newcomer};
+use kvorum_proto::peer::{DiscoverReply, JoinReply, JoiningMember};
 use kvorum_types::MemberId;
 
 use crate::join::JoinCredentials;
@@ -27,7 +27,7 @@ pub trait Host: Send + Sync + 'static {
     fn join_credentials(&self) -> Option<&JoinCredentials>;
 
     /// The answer to a joining member whose proof holds.
-    fn join(&self, joining_member: Newcomer) -> impl Future<Output = JoinReply> + Send;
+    fn join(&self, joining_member: JoiningMember) -> impl Future<Output = JoinReply> + Send;
 
     /// True if the member was removed from the cluster.
     fn is_removed(&self, member: MemberId) -> bool;

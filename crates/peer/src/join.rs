@@ -18,7 +18,7 @@ use bytes::Bytes;
 use kvorum_consensus::{PipeRx, PipeTx};
 use kvorum_proto::peer::join_reply::Outcome;
 use kvorum_proto::peer::message::Body;
-use kvorum_proto::peer::{JoinChallenge, JoinDeferral, JoinReply, JoinRequest, Newcomer};
+use kvorum_proto::peer::{JoinChallenge, JoinDeferral, JoinReply, JoinRequest, JoiningMember};
 use prost::Message as _;
 
 use crate::pipe::{self, invalid, send};
@@ -40,12 +40,12 @@ impl JoinCredentials {
         JoinCredentials { token, secret: secret.map(|it| hmac::Key::new(hmac::HMAC_SHA256, it)) }
     }
 
-    fn request(&self, nonce: &[u8], joining_member: &Newcomer) -> JoinRequest {
+    fn request(&self, nonce: &[u8], joining_member: &JoiningMember) -> JoinRequest {
         let encoded = Bytes::from(joining_member.encode_to_vec());
         let sign =
             |key| Bytes::copy_from_slice(hmac::sign(key, &[nonce, &encoded].concat()).as_ref());
         let proof = self.secret.as_ref().map(sign).unwrap_or_default();
-        JoinRequest { newcomer: encoded, proof, token: self.token.clone() }
+        JoinRequest { joining_member: encoded, proof, token: self.token.clone() }
     }
 
     /// Returns the joining member, or the reason for its refusal.
@@ -54,8 +54,8 @@ impl JoinCredentials {
         nonce: &[u8],
         request: &JoinRequest,
         has_certificate: bool,
-    ) -> Result<Newcomer, &'static str> {
-        let signed = [nonce, &request.newcomer].concat();
+    ) -> Result<JoiningMember, &'static str> {
+        let signed = [nonce, &request.joining_member].concat();
         let is_signed = |key| hmac::verify(key, &signed, &request.proof).is_ok();
         if !has_certificate && !self.secret.as_ref().is_some_and(is_signed) {
             return Err("it has another --autopilot-secret-file, or asks for a peer certificate");
@@ -64,8 +64,8 @@ impl JoinCredentials {
             return Err("it has another --initial-cluster-token");
         }
         let encoded =
-            Some(request.newcomer.clone()).filter(|it| it.len() <= JOINING_MEMBER_BYTES_MAX);
-        encoded.and_then(|it| Newcomer::decode(it).ok()).ok_or("it cannot read the request")
+            Some(request.joining_member.clone()).filter(|it| it.len() <= JOINING_MEMBER_BYTES_MAX);
+        encoded.and_then(|it| JoiningMember::decode(it).ok()).ok_or("it cannot read the request")
     }
 }
 
@@ -74,7 +74,7 @@ pub(crate) async fn ask(
     tx: &mut impl PipeTx,
     rx: &mut impl PipeRx,
     credentials: &JoinCredentials,
-    joining_member: &Newcomer,
+    joining_member: &JoiningMember,
 ) -> io::Result<JoinReply> {
     send(tx, 1, Body::JoinChallenge(JoinChallenge::default())).await?;
     let Body::JoinChallenge(challenge) = receive(rx).await? else {
@@ -91,7 +91,7 @@ pub(crate) async fn answer<F: Future<Output = JoinReply>>(
     rx: &mut impl PipeRx,
     credentials: Option<&JoinCredentials>,
     has_certificate: bool,
-    decide: impl FnOnce(Newcomer) -> F,
+    decide: impl FnOnce(JoiningMember) -> F,
 ) -> io::Result<()> {
     let mut nonce = [0; NONCE_BYTES];
     rand::fill(&mut nonce).map_err(|_| io::Error::other("no random numbers"))?;
@@ -127,8 +127,10 @@ mod tests {
 
     #[test]
     fn a_joining_member_needs_the_token_and_a_certificate_or_the_secret() {
-        let (own, joining_member) =
-            (credentials("t", Some("s")), Newcomer { member_id: 7, ..Newcomer::default() });
+        let (own, joining_member) = (
+            credentials("t", Some("s")),
+            JoiningMember { member_id: 7, ..JoiningMember::default() },
+        );
         let passes = |theirs: JoinCredentials, has_certificate| {
             own.check(b"nonce", &theirs.request(b"nonce", &joining_member), has_certificate).is_ok()
         };
@@ -145,11 +147,16 @@ mod tests {
 
     #[test]
     fn a_proof_holds_for_one_nonce_and_one_request() {
-        let (own, joining_member) =
-            (credentials("t", Some("s")), Newcomer { member_id: 7, ..Newcomer::default() });
+        let (own, joining_member) = (
+            credentials("t", Some("s")),
+            JoiningMember { member_id: 7, ..JoiningMember::default() },
+        );
         let request = own.request(b"nonce", &joining_member);
         assert!(own.check(b"another", &request, false).is_err());
-        let encoded = Newcomer { member_id: 8, ..joining_member }.encode_to_vec().into();
-        assert!(own.check(b"nonce", &JoinRequest { newcomer: encoded, ..request }, false).is_err());
+        let encoded = JoiningMember { member_id: 8, ..joining_member }.encode_to_vec().into();
+        assert!(
+            own.check(b"nonce", &JoinRequest { joining_member: encoded, ..request }, false)
+                .is_err()
+        );
     }
 }

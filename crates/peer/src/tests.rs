@@ -110,7 +110,7 @@ where
         None
     }
 
-    async fn join(&self, _: kvorum_proto::peer::Newcomer) -> kvorum_proto::peer::JoinReply {
+    async fn join(&self, _: kvorum_proto::peer::JoiningMember) -> kvorum_proto::peer::JoinReply {
         unreachable!("a joining member needs credentials")
     }
 

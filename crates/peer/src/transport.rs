@@ -10,7 +10,7 @@ use std::time::Duration;
 use kvorum_consensus::{Channel, Removed, TlsMode, Transport};
 use kvorum_pool::BufferPool;
 use kvorum_proto::peer::join_reply::Outcome;
-use kvorum_proto::peer::{DiscoverReply, JoinReply, Newcomer, Refusal};
+use kvorum_proto::peer::{DiscoverReply, JoinReply, JoiningMember, Refusal};
 use kvorum_types::{ClusterId, Incarnation, MemberId};
 use parking_lot::Mutex;
 use tokio::time::timeout;
@@ -207,7 +207,7 @@ impl Transport for PeerTransport {
         self.discovery_client().discover(&url).await
     }
 
-    async fn announce(&self, url: &str, announcement: Newcomer) -> io::Result<JoinReply> {
+    async fn announce(&self, url: &str, announcement: JoiningMember) -> io::Result<JoinReply> {
         let credentials = self.join_credentials.as_deref().ok_or(io::ErrorKind::Unsupported)?;
         let url = url.parse().map_err(io::Error::other)?;
         let reply = self.discovery_client().ask_to_join(&url, credentials, &announcement).await?;

@@ -4,7 +4,7 @@ pub use generated::{
     AuthAddUser, AuthChange, AuthChangePassword, AuthDisable, AuthEnable, AuthPermission,
     AuthPrivilege, AuthUserRole, Batch, Command, CommandKind, Downgrade, Entry, LeaseCheckpoint,
     LeaseCheckpoints, LeaseExpire, LeaseRef, MemberAdd, MemberAttributes, MemberObserve,
-    MemberPromote, MemberRemove, MemberUpdate, Quota, QuotaChange, Quotas, RaiseLevel,
+    MemberPromote, MemberRemove, MemberUpdate, Quota, QuotaChange, Quotas, RaiseClusterVersion,
 };
 pub use generated::{auth_change, quota_change};
 

@@ -16,7 +16,7 @@ pub use crate::record::{Head, Record};
 
 /// A record and its location, as printed by `dump`.
 #[derive(Clone, Copy, Debug)]
-pub struct Shown<'a> {
+pub struct InspectedRecord<'a> {
     /// The segment's number.
     pub segment: u64,
     /// The record's offset in the segment's file.
@@ -64,7 +64,7 @@ pub fn verify(disk: &dyn Disk, dir: &Path) -> Result<Summary, OpenError> {
 pub fn dump(
     disk: &dyn Disk,
     dir: &Path,
-    show: &mut dyn FnMut(Shown<'_>),
+    show: &mut dyn FnMut(InspectedRecord<'_>),
 ) -> Result<Summary, OpenError> {
     dump_synced(disk, dir, None, show)
 }
@@ -74,7 +74,7 @@ pub fn dump_synced(
     disk: &dyn Disk,
     dir: &Path,
     synced_index: Option<u64>,
-    show: &mut dyn FnMut(Shown<'_>),
+    show: &mut dyn FnMut(InspectedRecord<'_>),
 ) -> Result<Summary, OpenError> {
     let Some(identity) = identity::identity(disk, dir)? else {
         let what = "there is no log in this directory";
@@ -89,7 +89,7 @@ pub fn dump_synced(
         records += 1;
         entries += u64::from(matches!(record, Record::Entry { .. }));
         total += bytes;
-        show(Shown { segment, offset, bytes, batch, record: *record });
+        show(InspectedRecord { segment, offset, bytes, batch, record: *record });
     };
     let log_scan = log_scan(disk, dir, identity, OpenMode::Read, &mut visit)?;
     check_end(dir, &log_scan, synced_index)?;
@@ -113,9 +113,9 @@ pub fn dump_synced(
     })
 }
 
-impl fmt::Display for Shown<'_> {
+impl fmt::Display for InspectedRecord<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Shown { segment, offset, bytes, batch, record } = self;
+        let InspectedRecord { segment, offset, bytes, batch, record } = self;
         write!(f, "segment={segment} offset={offset} bytes={bytes} batch={batch} {record}")
     }
 }

@@ -176,7 +176,7 @@ impl<'a> Encoder<'a> {
         match self.view.get(change.record.key(), main - 1) {
             Ok(found) => Ok(found),
             Err(ReadError::Compacted) => Ok(None),
-            Err(ReadError::Damaged { revision }) => {
+            Err(ReadError::Corrupt { revision }) => {
                 self.corrupt.insert(index, revision);
                 Ok(None)
             }

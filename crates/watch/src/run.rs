@@ -93,8 +93,8 @@ impl Run {
                     changes.append(&mut read.changes);
                     read.next
                 }
-                Err(ReadError::Damaged { revision }) if revision.main > main => None,
-                Err(ReadError::Damaged { revision }) => {
+                Err(ReadError::Corrupt { revision }) if revision.main > main => None,
+                Err(ReadError::Corrupt { revision }) => {
                     let record = match store.repair_status(revision) {
                         RepairStatus::Missing(record) => record,
                         _ => MissingRecord { revision, key: Bytes::new() },

@@ -9,7 +9,7 @@ use kvorum_consensus::{Clock, MinRate, ProposeError};
 use kvorum_disk::Disk;
 use kvorum_mvcc::StoreReader;
 use kvorum_peer::{PeerCuts, clock};
-use kvorum_proto::entry::{CommandKind, RaiseLevel};
+use kvorum_proto::entry::{CommandKind, RaiseClusterVersion};
 use prost::Message;
 
 use super::builder::Builder;
@@ -95,8 +95,10 @@ impl Server {
 
     /// Raises the cluster version. No request of a client does that and nothing else.
     pub async fn raise_cluster_version(&self, version: u32) -> Result<(), ProposeError> {
-        let request = RaiseLevel { level: version, ..RaiseLevel::default() }.encode_to_vec();
-        self.consensus().propose(CommandKind::RaiseLevel, request.into()).await.map(drop)
+        let request =
+            RaiseClusterVersion { cluster_version: version, ..RaiseClusterVersion::default() }
+                .encode_to_vec();
+        self.consensus().propose(CommandKind::RaiseClusterVersion, request.into()).await.map(drop)
     }
 
     /// Holds the member's threads still until [`Server::resume`], as SIGSTOP does with a process: its sockets stay open,

@@ -9,7 +9,7 @@ use kvorum_consensus::{Discovery, DiscoveryError, Lobby};
 use kvorum_peer::socket::{BoundListener, Listener};
 use kvorum_peer::{DiscoveryClient, JoinCredentials, LobbyPort, PeerTls};
 use kvorum_pool::BufferPool;
-use kvorum_proto::peer::{DiscoverReply, DiscoveredMember, JoinReply, Newcomer};
+use kvorum_proto::peer::{DiscoverReply, DiscoveredMember, JoinReply, JoiningMember};
 
 use super::error::StartError;
 use super::join;
@@ -45,12 +45,12 @@ impl Discovery for PeerDiscovery<'_> {
     fn ask_to_join<'a>(
         &'a self,
         url: &'a str,
-        request: Newcomer,
+        request: JoiningMember,
     ) -> BoxFuture<'a, io::Result<JoinReply>> {
         Box::pin(async move {
             let url = url.parse().map_err(io::Error::other)?;
             let credentials = self.credentials.expect("the autopilot has them");
-            let request = Newcomer { is_observer: self.config.role.is_observer, ..request };
+            let request = JoiningMember { is_observer: self.config.role.is_observer, ..request };
             self.client().ask_to_join(&url, credentials, &request).await
         })
     }

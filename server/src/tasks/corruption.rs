@@ -345,7 +345,7 @@ pub(crate) async fn read_with_repair<T: Send + 'static>(
         (read, work) =
             spawn_blocking(move || (work(), work)).await.or(Err(RepairError::Stopped))?;
         match read {
-            Err(ReadError::Damaged { revision }) => waiter.wait(revision).await?,
+            Err(ReadError::Corrupt { revision }) => waiter.wait(revision).await?,
             read => return Ok(read),
         }
     }

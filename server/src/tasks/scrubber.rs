@@ -248,12 +248,12 @@ impl Scrubber {
             };
             let missing = store.missing_records(Revision::default(), LISTED_MAX);
             report.unmended = missing.into_iter().map(with_outcome).collect();
-            report.unmended_count = corruption.unmended;
+            report.unmended_count = corruption.unrepaired;
             if last.replace(counts) != Some(counts) {
                 changed_at = Instant::now();
             }
             let is_over =
-                corruption.unmended == lost_count && (lost_count > 0 || segment_count == 0);
+                corruption.unrepaired == lost_count && (lost_count > 0 || segment_count == 0);
             if is_over || changed_at.elapsed() >= REPAIR_STALL_TIME_MAX {
                 return report;
             }

@@ -65,7 +65,7 @@ impl From<kvorum_upgrade::ConversionError> for StartError {
 }
 
 /// The error of a start that cannot read or write a small file of the member, or its directory.
-pub(crate) fn disk_error(error: io::Error) -> StartError {
+pub(crate) fn file_error(error: io::Error) -> StartError {
     StartError::File(error)
 }
 
@@ -133,7 +133,7 @@ pub enum ProposeError {
         "member {member} ({name}) does not answer: the first use of this needs every member, to see that none is too \
          old"
     )]
-    MemberSilent {
+    MemberUnresponsive {
         /// The member that does not respond.
         member: MemberId,
         /// The member's name.

@@ -22,7 +22,7 @@ pub use self::errors::{
     Divergence, EraseError, FatalError, LeaseError, ProposeError, ReadBarrierError, StartError,
     TransferError,
 };
-pub(crate) use self::errors::{disk_error, log_error};
+pub(crate) use self::errors::{file_error, log_error};
 pub(crate) use self::observe::{CommandTimer, Heartbeat, Observers, SnapshotTransfer};
 pub use self::observe::{Decision, Direction, Observation, SnapshotSaved};
 pub(crate) use self::raft_runtime::RaftRuntime;

@@ -34,25 +34,25 @@ pub enum Channel {
 
 impl Channel {
     /// The channel as handshakes and messages name it.
-    pub fn to_wire(self) -> peer::Lane {
+    pub fn to_wire(self) -> peer::Channel {
         match self {
-            Channel::Append => peer::Lane::Append,
-            Channel::Control => peer::Lane::Control,
-            Channel::Forward => peer::Lane::Forward,
-            Channel::Snapshot => peer::Lane::Snapshot,
-            Channel::Hash => peer::Lane::Hash,
+            Channel::Append => peer::Channel::Append,
+            Channel::Control => peer::Channel::Control,
+            Channel::Forward => peer::Channel::Forward,
+            Channel::Snapshot => peer::Channel::Snapshot,
+            Channel::Hash => peer::Channel::Hash,
         }
     }
 
     /// The channel that a peer has named; none if it is not one between members.
-    pub fn from_wire(channel: peer::Lane) -> Option<Channel> {
+    pub fn from_wire(channel: peer::Channel) -> Option<Channel> {
         match channel {
-            peer::Lane::Unspecified | peer::Lane::Discovery => None,
-            peer::Lane::Append => Some(Channel::Append),
-            peer::Lane::Control => Some(Channel::Control),
-            peer::Lane::Forward => Some(Channel::Forward),
-            peer::Lane::Snapshot => Some(Channel::Snapshot),
-            peer::Lane::Hash => Some(Channel::Hash),
+            peer::Channel::Unspecified | peer::Channel::Discovery => None,
+            peer::Channel::Append => Some(Channel::Append),
+            peer::Channel::Control => Some(Channel::Control),
+            peer::Channel::Forward => Some(Channel::Forward),
+            peer::Channel::Snapshot => Some(Channel::Snapshot),
+            peer::Channel::Hash => Some(Channel::Hash),
         }
     }
 }
@@ -129,7 +129,7 @@ pub trait Transport: Send + Sync + 'static {
     fn announce(
         &self,
         _url: &str,
-        _announcement: peer::Newcomer,
+        _announcement: peer::JoiningMember,
     ) -> impl Future<Output = io::Result<peer::JoinReply>> + Send {
         async { Err(io::ErrorKind::Unsupported.into()) }
     }

@@ -30,7 +30,7 @@ pub(crate) const LOG_WRITER: &str = "kv-wal-write";
 pub(crate) const CHECKPOINT_WORKER: &str = "kv-checkpoint";
 
 /// The number of checks in a row that must find a step late before the member stops for it.
-const SIGHTINGS: u32 = 5;
+const LATE_CHECKS_MAX: u32 = 5;
 
 /// The reaction to a hung step, beside logging it.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -92,7 +92,7 @@ struct Watched {
 struct Late {
     /// The start of the step, which tells it apart from the steps after it.
     began: Duration,
-    sightings: u32,
+    late_checks: u32,
 }
 
 impl Watchdog {
@@ -153,10 +153,10 @@ impl Watched {
         }
         let began = late?;
         let time = now.saturating_sub(began);
-        let sightings =
-            before.filter(|before| before.began == began).map_or(0, |b| b.sightings) + 1;
-        self.late = Some(Late { began, sightings });
-        if sightings == 1 {
+        let late_checks =
+            before.filter(|before| before.began == began).map_or(0, |b| b.late_checks) + 1;
+        self.late = Some(Late { began, late_checks });
+        if late_checks == 1 {
             let seconds = time.as_secs();
             tracing::warn!(
                 worker,
@@ -165,7 +165,7 @@ impl Watched {
                 "a worker hangs, most likely in a call to the disk: check this member's disk"
             );
         }
-        let must_stop = self.on_hang == OnHang::Stop && sightings >= SIGHTINGS;
+        let must_stop = self.on_hang == OnHang::Stop && late_checks >= LATE_CHECKS_MAX;
         must_stop.then_some(FatalError::Hung { worker, time })
     }
 }
@@ -192,7 +192,7 @@ mod tests {
         seconds.store(59, Ordering::Relaxed);
         assert!((0..100).all(|_| watchdog.check(LIMIT).is_none()), "it is not late yet");
         seconds.store(61, Ordering::Relaxed);
-        assert!((1..SIGHTINGS).all(|_| watchdog.check(LIMIT).is_none()));
+        assert!((1..LATE_CHECKS_MAX).all(|_| watchdog.check(LIMIT).is_none()));
         let error = watchdog.check(LIMIT).expect("it hangs");
         assert_eq!(error.to_string(), "the worker `store` has not come back for 61 s");
     }
@@ -218,7 +218,7 @@ mod tests {
         for round in 1..10 {
             timer.begin();
             seconds.fetch_add(600, Ordering::Relaxed);
-            assert!((1..SIGHTINGS).all(|_| watchdog.check(LIMIT).is_none()), "round {round}");
+            assert!((1..LATE_CHECKS_MAX).all(|_| watchdog.check(LIMIT).is_none()), "round {round}");
             if round % 2 == 0 {
                 timer.end();
                 assert!(watchdog.check(LIMIT).is_none(), "round {round}");

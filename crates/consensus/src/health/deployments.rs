@@ -52,7 +52,7 @@ impl Deployments {
         ProbeReply {
             zone: placement.zone,
             node: placement.node,
-            voters_wanted: u32::try_from(voters_desired.unwrap_or(0)).unwrap_or(u32::MAX),
+            voters_desired: u32::try_from(voters_desired.unwrap_or(0)).unwrap_or(u32::MAX),
             is_stopping,
             ..ProbeReply::default()
         }
@@ -61,7 +61,7 @@ impl Deployments {
     pub(super) fn record(&self, id: MemberId, reply: &ProbeReply) {
         let deployment = Deployment {
             placement: Placement { zone: reply.zone.clone(), node: reply.node.clone() },
-            voters_desired: Some(reply.voters_wanted as usize).filter(|count| *count > 0),
+            voters_desired: Some(reply.voters_desired as usize).filter(|count| *count > 0),
             is_stopping: reply.is_stopping,
             can_rejoin: reply.can_rejoin,
             witness: reply.witness.clone(),

@@ -40,8 +40,10 @@ impl<E: Environment> Health<E> {
     ) -> Option<peer::ProbeReply> {
         debug_assert!(!self.raft.is_me(asked), "member {asked} probes itself");
         let peer = self.peers.get(asked);
-        let question =
-            Body::ProbeRequest(peer::ProbeRequest { level: CLUSTER_VERSION_MAX, ..request });
+        let question = Body::ProbeRequest(peer::ProbeRequest {
+            cluster_version: CLUSTER_VERSION_MAX,
+            ..request
+        });
         let asked_at = self.raft.now();
         let asking = peer.control.call_within::<E::Runtime>(question, time_limit);
         let reply = match Box::pin(asking).await {
@@ -69,7 +71,7 @@ impl<E: Environment> Health<E> {
             let latest = Duration::from_millis(millis) + now.saturating_sub(asked_at);
             self.cluster_clock.follow(latest, reply.leads);
         }
-        self.peers.versions.announce(asked, reply.level, now);
+        self.peers.versions.announce(asked, reply.cluster_version, now);
         Some(reply)
     }
 
@@ -93,7 +95,7 @@ impl<E: Environment> Health<E> {
         request: &peer::ProbeRequest,
     ) -> peer::ProbeReply {
         let id = MemberId(request.member_id);
-        self.peers.versions.announce(from, request.level, self.raft.now());
+        self.peers.versions.announce(from, request.cluster_version, self.raft.now());
         // A member's standing is accepted from itself only.
         if let Some(standing) = request.standing.as_ref().filter(|_| from == id) {
             self.standings.record(id, standing);
@@ -163,9 +165,9 @@ impl<E: Environment> Health<E> {
             is_disk_full: self.is_disk_full(),
             spare_bytes: self.budget.reported_spare_bytes(),
             candidacy: Some(self.own_candidacy().to_wire()),
-            silent_millis: idle_time
+            unresponsive_millis: idle_time
                 .map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX)),
-            level: CLUSTER_VERSION_MAX,
+            cluster_version: CLUSTER_VERSION_MAX,
             unix_seconds: self.clocks.own().unwrap_or(0),
             cluster_millis: self.cluster_clock.reported_millis(),
             lacks_tls: self.peers.dialer.tls_mode() == TlsMode::Off,

@@ -195,7 +195,7 @@ impl LeaseRequests {
     /// Puts unanswered requests back at the front of the queue. Those that have waited longer than `timeout` fail with
     /// `error`.
     pub(super) fn retry_first(&self, batch: Batch, timeout: Duration, error: LeaseError) {
-        self.put_back(batch, timeout, error, |waiting, batch| {
+        self.requeue(batch, timeout, error, |waiting, batch| {
             let renew = std::mem::replace(&mut waiting.renew, batch.renew);
             waiting.renew.extend(renew);
             let look_up = std::mem::replace(&mut waiting.look_up, batch.look_up);
@@ -206,13 +206,13 @@ impl LeaseRequests {
     /// Puts requests at the end of the queue, so that they delay no others. Those that have waited longer than
     /// `timeout` fail with `error`.
     pub(super) fn retry_last(&self, batch: Batch, timeout: Duration, error: LeaseError) {
-        self.put_back(batch, timeout, error, |waiting, batch| {
+        self.requeue(batch, timeout, error, |waiting, batch| {
             waiting.renew.extend(batch.renew);
             waiting.look_up.extend(batch.look_up);
         });
     }
 
-    fn put_back(
+    fn requeue(
         &self,
         mut batch: Batch,
         timeout: Duration,

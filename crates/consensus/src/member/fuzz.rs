@@ -265,14 +265,18 @@ impl Transport for Script {
 
 /// The first message of a peer: its handshake, and a reply that no request waits for.
 fn opening(channel: Channel) -> Bytes {
-    let greeting = Some(peer::Greeting { run_id: 2, ..peer::Greeting::default() });
+    let session_handshake =
+        Some(peer::SessionHandshake { run_id: 2, ..peer::SessionHandshake::default() });
     let reply = match channel {
         Channel::Append => Body::AppendReply(peer::AppendReply::default()),
-        _ => {
-            Body::ProbeReply(peer::ProbeReply { level: CLUSTER_VERSION_MAX, ..Default::default() })
-        }
+        _ => Body::ProbeReply(peer::ProbeReply {
+            cluster_version: CLUSTER_VERSION_MAX,
+            ..Default::default()
+        }),
     };
-    [&peer::Envelope { greeting }.encode_to_vec()[..], &codec::encode(0, reply)[..]].concat().into()
+    [&peer::Envelope { session_handshake }.encode_to_vec()[..], &codec::encode(0, reply)[..]]
+        .concat()
+        .into()
 }
 
 impl PipeTx for Asking {

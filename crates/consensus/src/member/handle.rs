@@ -9,8 +9,8 @@ use kvorum_machine::{
     self as machine, CommandError, MachineReader, PartialReply, Reply, cluster_version,
 };
 use kvorum_policy::witness::{WITNESS, is_useful};
-use kvorum_proto::entry::{CommandKind, RaiseLevel};
-use kvorum_proto::peer::{DiscoverReply, JoinReply, Newcomer, WitnessState};
+use kvorum_proto::entry::{CommandKind, RaiseClusterVersion};
+use kvorum_proto::peer::{DiscoverReply, JoinReply, JoiningMember, WitnessState};
 use kvorum_types::{Incarnation, LeaseId, MemberId};
 use kvorum_wal::WalStats;
 use prost::Message;
@@ -94,10 +94,11 @@ impl<E: Environment> Member<E> {
         let _admitted = writer.admit(kind, &request)?;
 
         // A raise never goes to the log unchecked, because every member must support the new version.
-        if kind == CommandKind::RaiseLevel {
-            let requested = RaiseLevel::decode(request).map_err(|_| CommandError::Malformed)?;
-            writer.raise_version(requested.level).await?;
-            return Ok(Reply::LevelRaised.into());
+        if kind == CommandKind::RaiseClusterVersion {
+            let requested =
+                RaiseClusterVersion::decode(request).map_err(|_| CommandError::Malformed)?;
+            writer.raise_version(requested.cluster_version).await?;
+            return Ok(Reply::ClusterVersionRaised.into());
         }
         // Older releases cannot apply newer kinds of commands, so the cluster version is raised first.
         let version = cluster_version::of_request(kind, &request);
@@ -506,7 +507,7 @@ impl<E: Environment> Member<E> {
 
     /// Answers a member with autopilot that has no usable log. The caller has checked its proof. To be called on the runtime
     /// the member was started on.
-    pub async fn answer_joining_member(&self, joining_member: Newcomer) -> JoinReply {
+    pub async fn answer_joining_member(&self, joining_member: JoiningMember) -> JoinReply {
         self.inner.pilot.answer(joining_member).await
     }
 

@@ -8,13 +8,13 @@ use bytes::Bytes;
 use kvorum_machine::LogEvidence;
 use kvorum_policy::lifecycle::State;
 use kvorum_types::{ClusterId, MemberId, Position};
-use kvorum_wal::inspect::{self, Record, Shown};
+use kvorum_wal::inspect::{self, InspectedRecord, Record};
 
 use super::files::formats::{
     FORCED_PEERS, ID, KNOWN_URLS, LIFECYCLE, REMOVED, UNUSABLE, WAL_LOCATION, WITNESS,
 };
 use super::files::{Directory, Found, state_after_failed_start};
-use crate::environment::{StartError, disk_error};
+use crate::environment::{StartError, file_error};
 use crate::membership::autopilot::KnownUrls;
 use crate::peers::messages::{ENTRY_MEMBERSHIP, membership};
 
@@ -92,8 +92,9 @@ impl Directory {
             // A start finds corruption in the middle of the log when it opens the log.
             let synced_index =
                 kvorum_upgrade::log_evidence(&*self.disk, &self.member_dir)?.synced_index();
-            let mut visit =
-                |inspected: Shown<'_>| follow_memberships(&mut memberships, inspected.record);
+            let mut visit = |inspected: InspectedRecord<'_>| {
+                follow_memberships(&mut memberships, inspected.record)
+            };
             match inspect::dump_synced(&*self.disk, &self.wal_dir, synced_index, &mut visit) {
                 Ok(summary) => log = Some(summary),
                 Err(_) if matches!(state, State::Removed { .. }) => {}
@@ -103,8 +104,8 @@ impl Directory {
                 }
             }
         }
-        let member = ids.map(|it| it.member).or(self.read(&ID).map_err(disk_error)?.flatten());
-        let record = self.read(&LIFECYCLE).map_err(disk_error)?;
+        let member = ids.map(|it| it.member).or(self.read(&ID).map_err(file_error)?.flatten());
+        let record = self.read(&LIFECYCLE).map_err(file_error)?;
         let record = record.filter(|record| Some(record.member) == member).unwrap_or_default();
         let newest = memberships.into_values().next_back().filter(|_| log.is_some());
         let newest = newest.or_else(|| LogEvidence::membership(&*self.disk, &self.member_dir));
@@ -118,7 +119,7 @@ impl Directory {
             voted_term: log.as_ref().and_then(|log| log.vote).map(|vote| vote.term),
             last: log.as_ref().and_then(|log| log.last.or(log.purged)),
             committed: log.and_then(|log| log.committed),
-            had_force_flag: self.had_force_flag().map_err(disk_error)?,
+            had_force_flag: self.had_force_flag().map_err(file_error)?,
             split_peers: record.split_peers,
             corrupt_files: self.corrupt_files(),
         })

@@ -77,7 +77,7 @@ impl<E: Environment> PeerService<E> {
         let (_, Body::ReverseOpen(open)) = codec::decode(rx.receive().await.ok()??).ok()? else {
             return None;
         };
-        let channel = Channel::from_wire(open.lane())?;
+        let channel = Channel::from_wire(open.channel())?;
         codec::send(&mut tx, Body::ReverseOpen(open)).await.ok()?;
         Some((channel, tx, rx))
     }

@@ -72,7 +72,7 @@ impl<E: Environment> Member<E> {
             committed_index: indexes.committed,
             applied_index: indexes.applied,
             durable_index: indexes.durable,
-            unmended_records: self.reader().store().corruption_counts().unmended,
+            unmended_records: self.reader().store().corruption_counts().unrepaired,
             ..Report::default()
         }
     }

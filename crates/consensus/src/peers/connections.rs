@@ -34,7 +34,7 @@ pub(crate) struct Peer<T: Transport> {
     /// A permit for each unanswered request to confirm this leader, so that they do not pile up at a suspended peer.
     pub(crate) confirmations: Semaphore,
     /// The first index whose entry the log still keeps for this peer.
-    kept_from: AtomicU64,
+    retained_from: AtomicU64,
     /// The progress of a long append to or from this peer.
     pub(crate) append_progress: AppendProgress,
 }
@@ -50,14 +50,14 @@ impl<T: Transport> Peer<T> {
 
     /// Ends the peer's append stream if it still needs an entry up to `last`. False if that was requested before.
     pub(crate) fn drop_entries_up_to(&self, last: u64) -> bool {
-        let kept_from = last.saturating_add(1);
-        self.kept_from.fetch_max(kept_from, Ordering::Relaxed) < kept_from
+        let retained_from = last.saturating_add(1);
+        self.retained_from.fetch_max(retained_from, Ordering::Relaxed) < retained_from
     }
 
     /// True if an append stream that needs the entry at `index` has to end, because the log no longer keeps it for the
     /// peer.
     pub(crate) fn is_left_behind(&self, index: u64) -> bool {
-        index < self.kept_from.load(Ordering::Relaxed)
+        index < self.retained_from.load(Ordering::Relaxed)
     }
 }
 
@@ -106,7 +106,7 @@ impl<T: Transport> Peers<T> {
             writes: calls(Channel::Forward),
             repair: calls(Channel::Forward),
             confirmations: Semaphore::new(ROUNDS_MAX),
-            kept_from: AtomicU64::new(0),
+            retained_from: AtomicU64::new(0),
             append_progress: AppendProgress::new(self.dialer.handshaker.clock.clone()),
         }
     }

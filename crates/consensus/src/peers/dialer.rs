@@ -29,8 +29,8 @@ use bytes::Bytes;
 use kvorum_machine::cluster_version::CLUSTER_VERSION_MAX;
 use kvorum_policy::membership::tls_switch::{TlsMode, callable};
 use kvorum_proto::peer;
-use kvorum_proto::peer::greeting::Refusal;
 use kvorum_proto::peer::message::Body;
+use kvorum_proto::peer::session_handshake::Refusal;
 use kvorum_types::MemberId;
 use openraft::async_runtime::Select2;
 use parking_lot::Mutex;
@@ -136,7 +136,7 @@ impl<T: Transport> Dialer<T> {
         to: MemberId,
         urls: &[String],
         message: &[Bytes],
-    ) -> io::Result<Option<peer::Greeting>> {
+    ) -> io::Result<Option<peer::SessionHandshake>> {
         let (mut tx, mut rx) = Box::pin(self.transport.connect(to, urls, Channel::Control)).await?;
         tx.send(message).await?;
         let reply = R::timeout(self.timeout, Box::pin(rx.receive())).await;
@@ -155,7 +155,8 @@ impl<T: Transport> Dialer<T> {
             return;
         }
         let urls = callable(self.tls_mode(), urls.to_vec());
-        let probe = peer::ProbeRequest { level: CLUSTER_VERSION_MAX, ..Default::default() };
+        let probe =
+            peer::ProbeRequest { cluster_version: CLUSTER_VERSION_MAX, ..Default::default() };
         let message = [self.handshaker.encode(None), codec::encode(0, Body::ProbeRequest(probe))];
         if let Ok(Some(reply)) = self.ask_once::<R>(id, &urls, &message).await
             && reply.refusal() == Refusal::RemovedByForce
@@ -169,7 +170,7 @@ impl<T: Transport> Dialer<T> {
     pub(crate) async fn announce<R: Runtime>(
         &self,
         url: &str,
-        announcement: peer::Newcomer,
+        announcement: peer::JoiningMember,
     ) -> Option<peer::JoinReply> {
         if self.is_quiet.load(Ordering::Acquire) {
             return None;
@@ -318,7 +319,7 @@ impl<T: Transport> Dialer<T> {
             }
         };
         // The offer may have broken while it was idle. The peer's echo proves that it works before a request is sent.
-        let open = Body::ReverseOpen(peer::ReverseOpen { lane: channel.to_wire().into() });
+        let open = Body::ReverseOpen(peer::ReverseOpen { channel: channel.to_wire().into() });
         codec::send(&mut tx, open.clone()).await.ok()?;
         let (_, reply) = codec::decode(rx.receive().await.ok()??).ok()?;
         if reply != open {

@@ -1,6 +1,6 @@
 //! The handshake between members: each end of a connection names its run and its history, and the other decides whether to talk to it.
 //!
-//! This session handshake (`Greeting` in the protocol) follows the transport's own, which has checked the ids of the cluster and the
+//! This session handshake follows the transport's own, which has checked the ids of the cluster and the
 //! members. It is a prefix of the first message in each direction, and of the first one after each new leadership. So it costs
 //! no round trip. Only a member that has lost its state sends none, when it asks for a snapshot: it has no run yet.
 //!
@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kvorum_proto::peer;
-use kvorum_proto::peer::greeting::Refusal as WireRefusal;
+use kvorum_proto::peer::session_handshake::Refusal as WireRefusal;
 use kvorum_types::MemberId;
 use parking_lot::Mutex;
 use prost::Message;
@@ -30,18 +30,18 @@ use super::refusals::{Refusal, Refusals};
 use super::runs::{OpenedBy, Run, Runs};
 use crate::environment::{Clock, OtherCluster, RepeatLimit};
 
-/// The first bytes of a message with a handshake: the key of the field `Envelope.greeting`.
+/// The first bytes of a message with a handshake: the key of the field `Envelope.session_handshake`.
 const KEY: [u8; 2] = [0xa2, 0x06];
 
 /// The number of election timeouts for which a refusal counts.
 const REFUSAL_ELECTIONS: u32 = 3;
 
 /// The handshake with which a message begins, if it has one.
-pub(super) fn of(message: &Bytes) -> io::Result<Option<peer::Greeting>> {
+pub(super) fn of(message: &Bytes) -> io::Result<Option<peer::SessionHandshake>> {
     if !message.starts_with(&KEY) {
         return Ok(None);
     }
-    Ok(peer::Envelope::decode(message.clone())?.greeting)
+    Ok(peer::Envelope::decode(message.clone())?.session_handshake)
 }
 
 /// Makes this member's handshakes, and checks those of its peers.
@@ -85,20 +85,20 @@ impl Handshaker {
 
     pub(super) fn encode(&self, refusal: Option<WireRefusal>) -> Bytes {
         let forced = self.history.as_ref().filter(|_| refusal == Some(WireRefusal::RemovedByForce));
-        let handshake = peer::Greeting {
+        let handshake = peer::SessionHandshake {
             run_id: self.run_id,
             history: Some(self.history().to_wire()),
             refusal: refusal.unwrap_or_default().into(),
             members: forced.map(|history| history.members()).unwrap_or_default(),
         };
-        peer::Envelope { greeting: Some(handshake) }.encode_to_vec().into()
+        peer::Envelope { session_handshake: Some(handshake) }.encode_to_vec().into()
     }
 
     /// Returns the run of a peer that this member talks to, or the reason why it does not.
     pub(super) fn check(
         &self,
         peer: MemberId,
-        handshake: peer::Greeting,
+        handshake: peer::SessionHandshake,
         opened_by: OpenedBy,
     ) -> Result<Arc<Run>, WireRefusal> {
         let now = self.clock.now();

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kvorum_machine::cluster_version::PEER_VERSION_MIN;
-use kvorum_proto::peer::greeting::Refusal;
 use kvorum_proto::peer::message::Body;
+use kvorum_proto::peer::session_handshake::Refusal;
 use kvorum_types::MemberId;
 
 use super::handshake::{self, Handshaker};
@@ -158,8 +158,8 @@ fn asks_for_snapshot(message: &Bytes) -> bool {
 /// The newest cluster version that the sender supports, if the message is a probe or the reply to one.
 fn announced_version(message: &Bytes) -> Option<u32> {
     match codec::decode(message.clone()).ok()? {
-        (_, Body::ProbeRequest(request)) => Some(request.level),
-        (_, Body::ProbeReply(reply)) => Some(reply.level),
+        (_, Body::ProbeRequest(request)) => Some(request.cluster_version),
+        (_, Body::ProbeReply(reply)) => Some(reply.cluster_version),
         _ => None,
     }
 }
@@ -256,7 +256,9 @@ mod tests {
     use std::time::Duration;
 
     use futures_util::FutureExt;
-    use kvorum_proto::peer::{Envelope, Greeting, ProbeReply, SnapshotRequest, VoteRequest};
+    use kvorum_proto::peer::{
+        Envelope, ProbeReply, SessionHandshake, SnapshotRequest, VoteRequest,
+    };
     use prost::Message;
 
     use super::*;
@@ -287,16 +289,16 @@ mod tests {
     }
 
     fn with_handshake(run_id: u64, message: &Bytes) -> Bytes {
-        let greeting = Some(Greeting { run_id, ..Greeting::default() });
-        [&Envelope { greeting }.encode_to_vec()[..], &message[..]].concat().into()
+        let session_handshake = Some(SessionHandshake { run_id, ..SessionHandshake::default() });
+        [&Envelope { session_handshake }.encode_to_vec()[..], &message[..]].concat().into()
     }
 
     fn vote_request() -> Bytes {
         codec::encode(1, Body::VoteRequest(VoteRequest::default()))
     }
 
-    fn probe_reply(level: u32) -> Bytes {
-        codec::encode(1, Body::ProbeReply(ProbeReply { level, ..ProbeReply::default() }))
+    fn probe_reply(cluster_version: u32) -> Bytes {
+        codec::encode(1, Body::ProbeReply(ProbeReply { cluster_version, ..ProbeReply::default() }))
     }
 
     /// True if the next message is received, and false if it is refused with the upgrade step.

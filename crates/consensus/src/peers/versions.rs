@@ -55,7 +55,7 @@ impl Versions {
                     let first_version = cluster_version::first_version(version);
                     return Err(ProposeError::MemberTooOld { member, name, first_version });
                 }
-                Some(_) | None => return Err(ProposeError::MemberSilent { member, name }),
+                Some(_) | None => return Err(ProposeError::MemberUnresponsive { member, name }),
             }
         }
         Ok(())
@@ -84,7 +84,7 @@ mod tests {
         let named = |found: Result<(), ProposeError>| match found {
             Ok(()) => "nobody".to_owned(),
             Err(ProposeError::MemberTooOld { name, .. }) => format!("{name} is too old"),
-            Err(ProposeError::MemberSilent { name, .. }) => format!("{name} is unresponsive"),
+            Err(ProposeError::MemberUnresponsive { name, .. }) => format!("{name} is unresponsive"),
             Err(other) => panic!("{other}"),
         };
         let check = |since| named(versions.check(&others, 1, seconds(since)));

@@ -7,8 +7,8 @@ use std::time::Duration;
 use kvorum_machine::Member;
 use kvorum_policy::membership as policy;
 use kvorum_policy::witness::WITNESS;
-use kvorum_proto::peer::greeting::Refusal;
 use kvorum_proto::peer::message::Body;
+use kvorum_proto::peer::session_handshake::Refusal;
 use kvorum_types::{MemberId, Position};
 use openraft::async_runtime::Select2;
 

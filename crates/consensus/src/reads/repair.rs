@@ -277,7 +277,7 @@ fn read(store: &StoreReader, request: &RecordsRequest) -> RecordsReply {
                 reply.copies.push(RecordCopy { revision: Some(*requested), record });
             }
             // The store may still repair it by itself.
-            Err(ReadError::Damaged { .. })
+            Err(ReadError::Corrupt { .. })
                 if !matches!(store.repair_status(revision), RepairStatus::Missing(_)) => {}
             Ok(_) | Err(_) => reply.absent.push(*requested),
         }

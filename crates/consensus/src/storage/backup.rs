@@ -65,7 +65,7 @@ pub enum BackupError {
     #[error(
         "not enough free disk space for a backup: it takes up to {needed} bytes and leaves {left} free, the disk has {available}"
     )]
-    NoRoom {
+    NoSpace {
         /// Bytes still to be written.
         needed: u64,
         /// Bytes that must stay free.
@@ -91,7 +91,7 @@ pub enum BackupError {
     NoIncrement(#[from] IncrementError),
     /// A record of the backup is corrupt, and was not repaired.
     #[error("the backup failed: {0}")]
-    Damaged(#[from] RepairError),
+    Corrupt(#[from] RepairError),
     /// A corrupt record that a compaction has made superfluous is still in the segments. They are being rewritten.
     #[error("backup aborted: a corrupt record is being removed from the store; try again")]
     Rewriting,
@@ -117,7 +117,7 @@ impl BackupError {
     /// Waits until the read that failed with this error can be repeated, or returns the error that ends the backup.
     async fn wait_for_repair(self, waiter: &mut RepairWaiter) -> Result<(), BackupError> {
         if let BackupError::Failed(error) = &self
-            && let CheckpointError::View(ReadError::Damaged { revision }) = **error
+            && let CheckpointError::View(ReadError::Corrupt { revision }) = **error
         {
             return Ok(waiter.wait(revision).await?);
         }
@@ -472,7 +472,7 @@ impl SpaceReservation {
         };
         let left = self.left_bytes;
         if available < needed.saturating_add(left) {
-            return Err(BackupError::NoRoom { needed, left, available });
+            return Err(BackupError::NoSpace { needed, left, available });
         }
         if !self.is_reserved {
             *reserved += self.missing_bytes;

@@ -114,7 +114,7 @@ impl Repairs {
     /// The number of corrupt records that no member has a copy of.
     pub fn lost_count(&self) -> u64 {
         let known = self.0.lost.lock().len() as u64;
-        known.min(self.0.store.corruption_counts().unmended)
+        known.min(self.0.store.corruption_counts().unrepaired)
     }
 
     pub(crate) fn is_noted_as_lost(&self, revision: Revision) -> bool {

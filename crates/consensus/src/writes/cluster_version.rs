@@ -2,7 +2,7 @@
 
 use kvorum_machine::cluster_version::{self, CLUSTER_VERSION_MAX, PEER_VERSION_MIN};
 use kvorum_machine::{CommandError, Member};
-use kvorum_proto::entry::RaiseLevel;
+use kvorum_proto::entry::RaiseClusterVersion;
 use prost::Message;
 
 use super::Writer;
@@ -38,10 +38,12 @@ impl<E: Environment> Writer<E> {
         let deadline = self.raft.now() + self.raft.election_timeout();
         loop {
             match self.raise_version(CLUSTER_VERSION_MAX).await {
-                Err(ProposeError::MemberSilent { .. }) if self.raft.now() < deadline => {
+                Err(ProposeError::MemberUnresponsive { .. }) if self.raft.now() < deadline => {
                     E::sleep(self.raft.heartbeat_interval() / 4).await;
                 }
-                Err(ProposeError::MemberSilent { .. } | ProposeError::MemberTooOld { .. }) => {
+                Err(
+                    ProposeError::MemberUnresponsive { .. } | ProposeError::MemberTooOld { .. },
+                ) => {
                     return self.raise_version(PEER_VERSION_MIN).await;
                 }
                 raised => return raised,
@@ -63,7 +65,8 @@ impl<E: Environment> Writer<E> {
                 "raising the cluster version: older versions can no longer join it"
             );
             let first_version = cluster_version::first_version(version).to_owned();
-            let request = RaiseLevel { level: version, first_version }.encode_to_vec();
+            let request =
+                RaiseClusterVersion { cluster_version: version, first_version }.encode_to_vec();
             self.proposals.enqueue_raise(request.into()).await?;
         }
         // Also needed if another member has raised the version: the queue starts at 0 in every run.

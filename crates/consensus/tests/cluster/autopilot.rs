@@ -6,7 +6,7 @@ use std::time::Duration;
 use kvorum_consensus::{Autopilot, Settings};
 use kvorum_disk::FaultyDisk;
 use kvorum_policy::membership::placement::Placement;
-use kvorum_proto::peer::Newcomer;
+use kvorum_proto::peer::JoiningMember;
 use kvorum_proto::peer::join_reply::Outcome;
 use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
@@ -43,13 +43,13 @@ async fn ask_to_join(cluster: &Cluster, named: MemberId) {
 }
 
 async fn ask_to_join_as(cluster: &Cluster, named: MemberId, is_observer: bool) {
-    let joining_member = Newcomer {
+    let joining_member = JoiningMember {
         is_observer,
         member_id: NEW.0,
         name: format!("m{named}"),
         peer_urls: vec![peer_url(NEW.0)],
         knows_attempts: true,
-        ..Newcomer::default()
+        ..JoiningMember::default()
     };
     let started = now();
     loop {

@@ -5,23 +5,28 @@ use kvorum_consensus::ProposeError;
 use kvorum_disk::FaultyDisk;
 use kvorum_machine::Reply;
 use kvorum_machine::cluster_version::{CLUSTER_VERSION_MAX, PEER_VERSION_MIN};
-use kvorum_proto::entry::{CommandKind, RaiseLevel};
+use kvorum_proto::entry::{CommandKind, RaiseClusterVersion};
 use kvorum_types::MemberId;
 use prost::Message;
 
 use crate::harness::{Cluster, Plan, SimMember, announce, eventually, pause, simulate};
 
-async fn raise(member: &SimMember, level: u32) -> Result<Reply, ProposeError> {
-    let request = RaiseLevel { level, ..RaiseLevel::default() };
-    member.propose(CommandKind::RaiseLevel, request.encode_to_vec().into()).await
+async fn raise(member: &SimMember, cluster_version: u32) -> Result<Reply, ProposeError> {
+    let request = RaiseClusterVersion { cluster_version, ..RaiseClusterVersion::default() };
+    member.propose(CommandKind::RaiseClusterVersion, request.encode_to_vec().into()).await
 }
 
 /// Tries again until the members have announced their cluster versions to each other.
 async fn raise_soon(member: &SimMember) {
     loop {
         match raise(member, CLUSTER_VERSION_MAX).await {
-            Err(ProposeError::MemberSilent { .. }) => pause().await,
-            raised => return assert_eq!(raised.expect("all members are new"), Reply::LevelRaised),
+            Err(ProposeError::MemberUnresponsive { .. }) => pause().await,
+            raised => {
+                return assert_eq!(
+                    raised.expect("all members are new"),
+                    Reply::ClusterVersionRaised
+                );
+            }
         }
     }
 }
@@ -63,7 +68,7 @@ fn a_member_that_has_not_said_what_it_understands_keeps_the_cluster_version_down
         let heard = || member.reachable().contains(&MemberId(2));
         eventually("the second member in touch", heard).await;
         match raise(&member, CLUSTER_VERSION_MAX).await {
-            Err(ProposeError::MemberSilent { member, .. }) => assert_eq!(member, MemberId(3)),
+            Err(ProposeError::MemberUnresponsive { member, .. }) => assert_eq!(member, MemberId(3)),
             other => panic!("the third was never started: {other:?}"),
         }
         cluster.nodes[0].put("old", "1").await.expect("what all versions know continues");

@@ -13,8 +13,8 @@ const WHILE: Duration = Duration::from_secs(3);
 /// Makes all probes and their replies announce this cluster version.
 fn announce(network: &Network, cluster_version: u32) {
     network.set_rewrite(move |body| match body {
-        Body::ProbeRequest(request) => request.level = cluster_version,
-        Body::ProbeReply(reply) => reply.level = cluster_version,
+        Body::ProbeRequest(request) => request.cluster_version = cluster_version,
+        Body::ProbeReply(reply) => reply.cluster_version = cluster_version,
         _ => {}
     });
 }

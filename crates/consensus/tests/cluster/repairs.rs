@@ -46,7 +46,7 @@ fn a_record_that_the_peers_have_compacted_is_not_lost_on_a_lagging_member() {
         });
         cluster.restart(id, disk).await;
         let member = &cluster.node(id).member;
-        let Err(ReadError::Damaged { revision }) = member.reader().store().view().hash(0) else {
+        let Err(ReadError::Corrupt { revision }) = member.reader().store().view().hash(0) else {
             panic!("no record is corrupt");
         };
         eventually("a second round of requests", || {

@@ -2,7 +2,7 @@
 
 use kvorum_machine::cluster_version::{CLUSTER_VERSION_MAX, first_version};
 use kvorum_machine::{Outcome, Reply};
-use kvorum_proto::entry::{CommandKind, RaiseLevel};
+use kvorum_proto::entry::{CommandKind, RaiseClusterVersion};
 use prost::Message;
 
 use crate::fixture::{Fixture, commands, member_dir, position, receive, transfer};
@@ -12,12 +12,13 @@ const STATE_OFFSET: usize = 48;
 const STATE_LENGTH_OFFSET: usize = 12;
 const CRC_BYTES: usize = 4;
 
-fn raise(fixture: &mut Fixture, level: u32) -> Outcome {
-    fixture.command(CommandKind::RaiseLevel, request(level).encode_to_vec().into())
+fn raise(fixture: &mut Fixture, cluster_version: u32) -> Outcome {
+    fixture
+        .command(CommandKind::RaiseClusterVersion, request(cluster_version).encode_to_vec().into())
 }
 
-fn request(level: u32) -> RaiseLevel {
-    RaiseLevel { level, first_version: "9.8.7".to_owned() }
+fn request(cluster_version: u32) -> RaiseClusterVersion {
+    RaiseClusterVersion { cluster_version, first_version: "9.8.7".to_owned() }
 }
 
 fn checkpoint_bytes(fixture: &mut Fixture) -> Vec<u8> {
@@ -30,8 +31,8 @@ fn a_raised_cluster_version_outlives_restart_and_snapshot_and_never_falls() {
     let mut fixture = Fixture::new();
     fixture.put("a", "1").unwrap();
     assert_eq!(fixture.machine.reader().cluster_version(), 0);
-    assert_eq!(raise(&mut fixture, 1), Ok(Reply::LevelRaised));
-    assert_eq!(raise(&mut fixture, 0), Ok(Reply::LevelRaised));
+    assert_eq!(raise(&mut fixture, 1), Ok(Reply::ClusterVersionRaised));
+    assert_eq!(raise(&mut fixture, 0), Ok(Reply::ClusterVersionRaised));
     assert_eq!(fixture.machine.reader().cluster_version(), 1);
     fixture.maintain();
     let info = fixture.checkpoint().unwrap();
@@ -61,7 +62,7 @@ fn the_metadata_changes_only_when_the_cluster_version_rises() {
 fn a_cluster_version_that_this_version_does_not_understand_stops_the_machine() {
     let mut fixture = Fixture::new();
     let request = request(CLUSTER_VERSION_MAX + 1).encode_to_vec().into();
-    let payload = commands([(CommandKind::RaiseLevel, request)]);
+    let payload = commands([(CommandKind::RaiseClusterVersion, request)]);
     let error = fixture.machine.apply(position(0), payload, None).unwrap_err().to_string();
     assert!(error.contains("needs kvorum 9.8.7 or newer"), "{error}");
     assert_eq!(fixture.machine.applied(), None);
@@ -92,14 +93,14 @@ fn a_checkpoint_of_a_later_cluster_version_is_refused_and_names_the_version_it_n
 }
 
 /// Writes another cluster version into a checkpoint and corrects its checksums.
-fn set_cluster_version(bytes: &mut [u8], level: u32) {
+fn set_cluster_version(bytes: &mut [u8], cluster_version: u32) {
     let length = bytes[STATE_LENGTH_OFFSET..][..4].try_into().unwrap();
     let end = STATE_OFFSET + u32::from_le_bytes(length) as usize;
     // Field 9, a number, followed by the tag of field 10, a string.
     let field = [0x48, CLUSTER_VERSION_MAX as u8, 0x52];
     let state = &mut bytes[STATE_OFFSET..end];
     let at = state.windows(field.len()).position(|found| found == field).expect("it has a level");
-    state[at + 1] = u8::try_from(level).unwrap();
+    state[at + 1] = u8::try_from(cluster_version).unwrap();
     let header_crc = crc32c::crc32c(&bytes[..end]);
     bytes[end..][..CRC_BYTES].copy_from_slice(&header_crc.to_le_bytes());
     let trailer = bytes.len() - CRC_BYTES;
@@ -110,7 +111,7 @@ fn set_cluster_version(bytes: &mut [u8], level: u32) {
 #[test]
 fn every_cluster_version_has_a_first_version() {
     assert_eq!(first_version(0), "0.1.0");
-    for level in 1..=CLUSTER_VERSION_MAX {
-        assert_ne!(first_version(level), first_version(level - 1));
+    for cluster_version in 1..=CLUSTER_VERSION_MAX {
+        assert_ne!(first_version(cluster_version), first_version(cluster_version - 1));
     }
 }

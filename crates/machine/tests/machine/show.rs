@@ -22,9 +22,9 @@ pub fn outcome(outcome: &Outcome) -> String {
             format!("revoked, {}\n", header(&response.header))
         }
         Ok(Reply::LeaseExpire | Reply::LeaseCheckpoint) => "noted\n".to_owned(),
-        Ok(Reply::MemberAttributes | Reply::Downgrade | Reply::LevelRaised | Reply::Quota) => {
-            "noted\n".to_owned()
-        }
+        Ok(
+            Reply::MemberAttributes | Reply::Downgrade | Reply::ClusterVersionRaised | Reply::Quota,
+        ) => "noted\n".to_owned(),
         Ok(Reply::MembersChanged | Reply::Auth) => "changed\n".to_owned(),
         Ok(Reply::Alarm(alarms)) => {
             let names: Vec<_> =

@@ -331,7 +331,7 @@ fn corruption_that_comes_between_verifying_and_installing_is_never_served() {
         follower.machine.install(checkpoint).unwrap();
         match follower.view().hash(0) {
             Ok(hash) => assert_eq!(hash, expected, "byte {offset}"),
-            Err(kvorum_mvcc::ReadError::Damaged { .. }) => refused_count += 1,
+            Err(kvorum_mvcc::ReadError::Corrupt { .. }) => refused_count += 1,
             Err(error) => panic!("byte {offset}: {error}"),
         }
     }

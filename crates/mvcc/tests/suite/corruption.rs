@@ -42,7 +42,7 @@ fn compressed_history() -> Rig {
 /// Reads each record alone, and compares it with the peer's. Returns the number of corrupt ones.
 fn corrupt_count(view: &View, peer: &View) -> usize {
     let is_corrupt = |revision: &Revision| match view.record_at(*revision) {
-        Err(ReadError::Damaged { revision: named }) if named == *revision => true,
+        Err(ReadError::Corrupt { revision: named }) if named == *revision => true,
         read => {
             assert_eq!(read.unwrap(), peer.record_at(*revision).unwrap(), "{revision}");
             assert_eq!(view.time_of(revision.main), peer.time_of(revision.main));
@@ -192,7 +192,7 @@ fn a_read_that_fails_once_needs_no_copy() {
     let (mut rig, peer) = (history(), history());
     rig.seal();
     rig.files.disk.fail_nth(Some(OpKind::Read), 1, ErrorKind::Other);
-    let Err(ReadError::Damaged { revision }) = rig.view().get(b"key0", 0) else { panic!("read") };
+    let Err(ReadError::Corrupt { revision }) = rig.view().get(b"key0", 0) else { panic!("read") };
     assert_eq!(rig.reader().repair_status(revision), RepairStatus::Inspecting);
     rig.settle();
     assert_eq!(rig.reader().repair_status(revision), RepairStatus::Over);
@@ -302,7 +302,7 @@ fn a_repair_brings_no_deleted_key_back() {
     assert_eq!(peer.view().record_at(Revision::new(4, 0)).unwrap(), None);
     let path = rig.files.paths().pop().unwrap();
     rig.files.disk.flip(&path, 20, 1).unwrap();
-    assert!(matches!(rig.view().record_at(Revision::new(4, 0)), Err(ReadError::Damaged { .. })));
+    assert!(matches!(rig.view().record_at(Revision::new(4, 0)), Err(ReadError::Corrupt { .. })));
     repair(&mut rig, &peer.view());
     assert_eq!(rig.reopened().view().get(b"deleted", 0).unwrap(), None);
 }

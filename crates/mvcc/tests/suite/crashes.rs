@@ -157,7 +157,7 @@ impl Life {
         if let Err(error) = contents(&rig.view()) {
             let is_known = |revision| self.corrupt == Some(revision);
             assert!(
-                matches!(error, ReadError::Damaged { revision } if is_known(revision)),
+                matches!(error, ReadError::Corrupt { revision } if is_known(revision)),
                 "{error}"
             );
             rig.settle();

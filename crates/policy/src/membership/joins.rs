@@ -11,7 +11,7 @@
 
 use std::time::Duration;
 
-use kvorum_proto::peer::{JoinDeferral, Newcomer};
+use kvorum_proto::peer::{JoinDeferral, JoiningMember};
 use kvorum_types::ClusterId;
 
 use super::{Downtime, Member, are_same_urls};
@@ -96,7 +96,7 @@ impl Deferral {
 }
 
 /// Refuses a request that can never succeed in the cluster `own`.
-pub fn check_request(joining_member: &Newcomer, own: ClusterId) -> Result<(), Deferral> {
+pub fn check_request(joining_member: &JoiningMember, own: ClusterId) -> Result<(), Deferral> {
     // Every release from 0.5.0 on sets this field.
     if !joining_member.knows_attempts {
         return Err(Deferral::TooOld);
@@ -123,7 +123,7 @@ pub struct Admission {
 }
 
 /// Finds the members that a joining member replaces, and its role.
-pub fn plan(members: Vec<Member>, joining_member: &Newcomer) -> Result<Admission, Deferral> {
+pub fn plan(members: Vec<Member>, joining_member: &JoiningMember) -> Result<Admission, Deferral> {
     let (predecessors, others): (Vec<_>, Vec<_>) = members.into_iter().partition(|it| {
         it.name == joining_member.name
             || it.peer_urls.iter().any(|url| joining_member.peer_urls.contains(url))
@@ -147,7 +147,7 @@ impl Predecessor<'_> {
     /// Succeeds if it has been unresponsive for long enough. After `remove_after` any member is dead.
     pub fn check(
         self,
-        joining_member: &Newcomer,
+        joining_member: &JoiningMember,
         election_timeout: Duration,
         remove_after: Duration,
     ) -> Result<(), Deferral> {
@@ -179,8 +179,8 @@ mod tests {
         Member { name: name.into(), peer_urls: vec![url.into()], ..Member::default() }
     }
 
-    fn joining_member(name: &str, url: &str) -> Newcomer {
-        Newcomer { name: name.into(), peer_urls: vec![url.into()], ..Newcomer::default() }
+    fn joining_member(name: &str, url: &str) -> JoiningMember {
+        JoiningMember { name: name.into(), peer_urls: vec![url.into()], ..JoiningMember::default() }
     }
 
     #[test]
@@ -191,7 +191,7 @@ mod tests {
             (joining_member("a", "3"), 1, false),
             (joining_member("c", "2"), 1, true),
             (joining_member("b", "1"), 2, false),
-            (Newcomer { is_observer: true, ..joining_member("a", "1") }, 1, true),
+            (JoiningMember { is_observer: true, ..joining_member("a", "1") }, 1, true),
         ];
         for (joining_member, replaced_count, is_learner) in cases {
             let admission = plan(members.clone(), &joining_member).unwrap();
@@ -226,7 +226,7 @@ mod tests {
             ("it is dead", down(60, true), "2", 90_000, Ok(())),
         ];
         for (name, downtime, url, duplicate_millis, expected) in cases {
-            let joining_member = Newcomer { duplicate_millis, ..joining_member("a", url) };
+            let joining_member = JoiningMember { duplicate_millis, ..joining_member("a", url) };
             let checked =
                 Predecessor { member, downtime }.check(&joining_member, SECOND, 60 * SECOND);
             assert_eq!(checked, expected, "{name}");

@@ -196,12 +196,12 @@ pub struct Downgrade {
     #[prost(string, tag = "2")]
     pub target_version: ::prost::alloc::string::String,
 }
-/// Allows commands up to this level to be proposed from now on. Has no effect if the cluster's level is already as high.
+/// Allows commands up to this cluster version to be proposed from now on. Has no effect if the cluster version is already as high.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RaiseLevel {
+pub struct RaiseClusterVersion {
     #[prost(uint32, tag = "1")]
-    pub level: u32,
-    /// The first version of kvorum that supports the level. Older members name it in their error message.
+    pub cluster_version: u32,
+    /// The first version of kvorum that supports the cluster version. Older members name it in their error message.
     #[prost(string, tag = "2")]
     pub first_version: ::prost::alloc::string::String,
 }
@@ -249,7 +249,7 @@ pub mod auth_change {
         /// The key that signs tokens, if there is none yet.
         #[prost(bytes, tag = "12")]
         TokenKey(::prost::bytes::Bytes),
-        /// Supported from level 4 on.
+        /// Supported from cluster version 4 on.
         #[prost(message, tag = "13")]
         GrantPrivilege(super::AuthPrivilege),
         #[prost(message, tag = "14")]
@@ -342,13 +342,13 @@ pub enum CommandKind {
     Alarm = 14,
     /// Downgrade, below
     Downgrade = 15,
-    /// RaiseLevel, below. Supported from level 1 on.
-    RaiseLevel = 16,
-    /// AuthChange, below. Supported from level 1 on.
+    /// RaiseClusterVersion, below. Supported from cluster version 1 on.
+    RaiseClusterVersion = 16,
+    /// AuthChange, below. Supported from cluster version 1 on.
     Auth = 17,
-    /// MemberObserve, below. Supported from level 2 on.
+    /// MemberObserve, below. Supported from cluster version 2 on.
     MemberObserve = 18,
-    /// QuotaChange, below. Supported from level 2 on.
+    /// QuotaChange, below. Supported from cluster version 2 on.
     Quota = 19,
 }
 impl CommandKind {
@@ -374,7 +374,7 @@ impl CommandKind {
             Self::MemberPromote => "COMMAND_KIND_MEMBER_PROMOTE",
             Self::Alarm => "COMMAND_KIND_ALARM",
             Self::Downgrade => "COMMAND_KIND_DOWNGRADE",
-            Self::RaiseLevel => "COMMAND_KIND_RAISE_LEVEL",
+            Self::RaiseClusterVersion => "COMMAND_KIND_RAISE_CLUSTER_VERSION",
             Self::Auth => "COMMAND_KIND_AUTH",
             Self::MemberObserve => "COMMAND_KIND_MEMBER_OBSERVE",
             Self::Quota => "COMMAND_KIND_QUOTA",
@@ -399,7 +399,7 @@ impl CommandKind {
             "COMMAND_KIND_MEMBER_PROMOTE" => Some(Self::MemberPromote),
             "COMMAND_KIND_ALARM" => Some(Self::Alarm),
             "COMMAND_KIND_DOWNGRADE" => Some(Self::Downgrade),
-            "COMMAND_KIND_RAISE_LEVEL" => Some(Self::RaiseLevel),
+            "COMMAND_KIND_RAISE_CLUSTER_VERSION" => Some(Self::RaiseClusterVersion),
             "COMMAND_KIND_AUTH" => Some(Self::Auth),
             "COMMAND_KIND_MEMBER_OBSERVE" => Some(Self::MemberObserve),
             "COMMAND_KIND_QUOTA" => Some(Self::Quota),

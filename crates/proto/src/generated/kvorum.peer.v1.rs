@@ -143,7 +143,7 @@ pub struct JwksState {
     pub keys: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// The first key that is meant for tokens and is skipped, with the reason.
     #[prost(string, optional, tag = "4")]
-    pub damaged_key: ::core::option::Option<::prost::alloc::string::String>,
+    pub corrupt_key: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// The result of a member's last inspection of its data directory and the directory of its log.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -384,7 +384,7 @@ pub struct LocationState {
     /// The fingerprint of its --backup-recipients. Absent if it uploads in clear.
     #[prost(fixed64, optional, tag = "15")]
     pub recipients_fingerprint: ::core::option::Option<u64>,
-    /// The error of its last test of the access that it would need as the uploader.
+    /// The error of its last test of the access that it would need as the uploader. Absent before version 0.5.0.
     #[prost(string, optional, tag = "16")]
     pub access_error: ::core::option::Option<::prost::alloc::string::String>,
     /// An unencrypted backup in a folder that every user of the machine can read.
@@ -693,12 +693,12 @@ pub struct Handshake {
     /// The sender's incarnation, which increases with every start.
     #[prost(uint64, tag = "5")]
     pub incarnation: u64,
-    #[prost(enumeration = "Lane", tag = "6")]
-    pub lane: i32,
-    /// The caller begins with a Greeting, and understands a refusal in the callee's. Required on every lane but those for
+    #[prost(enumeration = "Channel", tag = "6")]
+    pub channel: i32,
+    /// The caller begins with a SessionHandshake, and understands a refusal in the callee's. Required on every channel but those for
     /// discovery and hashes.
     #[prost(bool, tag = "7")]
-    pub greets: bool,
+    pub has_session_handshake: bool,
 }
 /// The reply to a handshake. After a refusal the connection is closed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -805,25 +805,25 @@ pub mod message {
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Envelope {
     #[prost(message, optional, tag = "100")]
-    pub greeting: ::core::option::Option<Greeting>,
+    pub session_handshake: ::core::option::Option<SessionHandshake>,
 }
 /// The process at one end of a connection, and its history.
 #[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Greeting {
+pub struct SessionHandshake {
     /// A random number that the sender drew when it started. Never 0.
     #[prost(fixed64, tag = "1")]
     pub run_id: u64,
     #[prost(message, optional, tag = "2")]
     pub history: ::core::option::Option<History>,
     /// The reason why the callee ends the connection. No Message follows then.
-    #[prost(enumeration = "greeting::Refusal", tag = "3")]
+    #[prost(enumeration = "session_handshake::Refusal", tag = "3")]
     pub refusal: i32,
     /// With REMOVED_BY_FORCE, the ids and peer URLs of the sender's cluster.
     #[prost(message, repeated, tag = "4")]
     pub members: ::prost::alloc::vec::Vec<Node>,
 }
-/// Nested message and enum types in `Greeting`.
-pub mod greeting {
+/// Nested message and enum types in `SessionHandshake`.
+pub mod session_handshake {
     #[derive(
         Clone,
         Copy,
@@ -892,7 +892,7 @@ pub struct Leadership {
     #[prost(fixed64, tag = "2")]
     pub id: u64,
 }
-/// The first message on a connection of the control lane, by which the caller offers the connection to a callee that cannot
+/// The first message on a connection of the control channel, by which the caller offers the connection to a callee that cannot
 /// connect to it. Nothing follows until the callee sends a ReverseOpen.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReverseOffer {}
@@ -900,8 +900,8 @@ pub struct ReverseOffer {}
 /// other one had opened it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReverseOpen {
-    #[prost(enumeration = "Lane", tag = "1")]
-    pub lane: i32,
+    #[prost(enumeration = "Channel", tag = "1")]
+    pub channel: i32,
 }
 /// A member's stored vote: the candidate, the term, and whether a majority confirmed it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -989,7 +989,7 @@ pub struct AppendRequest {
     #[prost(message, optional, tag = "5")]
     pub leader_synced: ::core::option::Option<LogId>,
 }
-/// A leader's progress. Sent on the append lane to a follower that takes notices, and not answered.
+/// A leader's progress. Sent on the append channel to a follower that takes notices, and not answered.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Notice {
     #[prost(message, optional, tag = "1")]
@@ -1298,9 +1298,9 @@ pub struct LeaseReply {
 pub struct ProbeRequest {
     #[prost(uint64, tag = "1")]
     pub member_id: u64,
-    /// The newest level that the requesting member supports. See ProbeReply.
+    /// The newest cluster version that the requesting member supports. See ProbeReply.
     #[prost(uint32, tag = "2")]
-    pub level: u32,
+    pub cluster_version: u32,
     /// The requesting member's own standing. Absent if it asks about another member, or does not know it yet.
     #[prost(message, optional, tag = "3")]
     pub standing: ::core::option::Option<Standing>,
@@ -1378,9 +1378,9 @@ pub struct ProbeReply {
     /// The replying member is the leader, and a majority has confirmed this recently.
     #[prost(bool, tag = "4")]
     pub leads: bool,
-    /// The newest level that the replying member supports, which determines the commands it knows.
+    /// The newest cluster version that the replying member supports, which determines the commands it knows.
     #[prost(uint32, tag = "5")]
-    pub level: u32,
+    pub cluster_version: u32,
     /// The newest vote that the replying member has saved.
     #[prost(message, optional, tag = "6")]
     pub vote: ::core::option::Option<Vote>,
@@ -1414,10 +1414,10 @@ pub struct ProbeReply {
     pub candidacy: ::core::option::Option<Candidacy>,
     /// The time since `member_id` last answered the replying member. Absent if it has not answered since the latter started.
     #[prost(uint64, optional, tag = "16")]
-    pub silent_millis: ::core::option::Option<u64>,
+    pub unresponsive_millis: ::core::option::Option<u64>,
     /// The replying member's `--autopilot-voters`, or its default. 0 without autopilot.
     #[prost(uint32, tag = "25")]
-    pub voters_wanted: u32,
+    pub voters_desired: u32,
     /// The disk space that writes may still take on the replying member. Absent if that is unknown.
     #[prost(uint64, optional, tag = "26")]
     pub spare_bytes: ::core::option::Option<u64>,
@@ -1500,7 +1500,7 @@ pub struct DiscoveredMember {
     #[prost(bool, tag = "7")]
     pub has_vote: bool,
 }
-/// Precedes a JoinRequest. The newcomer sends it empty, and the reply has the nonce.
+/// Precedes a JoinRequest. The joining member sends it empty, and the reply has the nonce.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JoinChallenge {
     #[prost(bytes = "bytes", tag = "1")]
@@ -1509,10 +1509,10 @@ pub struct JoinChallenge {
 /// The request of a member with autopilot that has no usable log.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JoinRequest {
-    /// An encoded Newcomer.
+    /// An encoded JoiningMember.
     #[prost(bytes = "bytes", tag = "1")]
-    pub newcomer: ::prost::bytes::Bytes,
-    /// HMAC-SHA256 of the nonce and `newcomer` under the autopilot's secret. Empty without a secret.
+    pub joining_member: ::prost::bytes::Bytes,
+    /// HMAC-SHA256 of the nonce and `joining_member` under the autopilot's secret. Empty without a secret.
     #[prost(bytes = "bytes", tag = "2")]
     pub proof: ::prost::bytes::Bytes,
     /// The cluster's token. It must equal the peer's.
@@ -1520,7 +1520,7 @@ pub struct JoinRequest {
     pub token: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Newcomer {
+pub struct JoiningMember {
     /// The id that it asks for: a random number.
     #[prost(uint64, tag = "1")]
     pub member_id: u64,
@@ -1567,7 +1567,7 @@ pub mod join_reply {
         Joined(super::Joined),
         #[prost(message, tag = "3")]
         Deferral(super::JoinDeferral),
-        /// The requested id was removed from the cluster. The newcomer has to draw another.
+        /// The requested id was removed from the cluster. The joining member has to draw another.
         #[prost(bool, tag = "4")]
         IsRemoved(bool),
     }
@@ -1588,40 +1588,40 @@ pub struct BootstrapOffer {
     #[prost(bool, tag = "4")]
     pub needs_backup: bool,
 }
-/// The newcomer is a member.
+/// The joining member is a member.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Joined {
     #[prost(uint64, tag = "1")]
     pub cluster_id: u64,
-    /// The requested id, or the one under which an operator has added the newcomer.
+    /// The requested id, or the one under which an operator has added the joining member.
     #[prost(uint64, tag = "2")]
     pub member_id: u64,
     /// All members, by ascending id.
     #[prost(message, repeated, tag = "3")]
     pub members: ::prost::alloc::vec::Vec<Node>,
-    /// These are the initial members, so the newcomer writes the same first entry.
+    /// These are the initial members, so the joining member writes the same first entry.
     #[prost(bool, tag = "4")]
     pub is_bootstrap: bool,
     /// The peer URLs at which the cluster has or has had a member, the oldest first.
     #[prost(string, repeated, tag = "5")]
     pub known_urls: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// --force-new-cluster has removed the newcomer's former id, so its data may have writes that the cluster lacks.
+    /// --force-new-cluster has removed the joining member's former id, so its data may have writes that the cluster lacks.
     #[prost(bool, tag = "6")]
     pub was_removed_by_force: bool,
     /// If the cluster is an automatic restore that has not ended: the number of voters with which it ends. Otherwise 0.
     #[prost(uint32, tag = "7")]
     pub attempt_quorum: u32,
 }
-/// The newcomer has to ask again, or to ask another member.
+/// The joining member has to ask again, or to ask another member.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JoinDeferral {
-    /// The reason, for the newcomer's log. Empty if another member decides.
+    /// The reason, for the joining member's log. Empty if another member decides.
     #[prost(string, tag = "1")]
     pub reason: ::prost::alloc::string::String,
     /// The peer URLs of the leader.
     #[prost(string, repeated, tag = "2")]
     pub peer_urls: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// A member with the newcomer's name answers.
+    /// A member with the joining member's name answers.
     #[prost(bool, tag = "3")]
     pub is_duplicate: bool,
     /// The id of the replying member, if it has data.
@@ -1630,7 +1630,7 @@ pub struct JoinDeferral {
     /// The replying member has no data.
     #[prost(bool, tag = "5")]
     pub is_empty: bool,
-    /// The replying member is a newcomer with data that it cannot use.
+    /// The replying member is a joining member with data that it cannot use.
     #[prost(bool, tag = "6")]
     pub is_unusable: bool,
     /// If the sender of an announcement was removed from this cluster: the encoded Envelope that refuses its connections.
@@ -1804,7 +1804,7 @@ pub struct Revision {
     #[prost(int64, tag = "2")]
     pub sub: i64,
 }
-/// Asks for copies of records that are damaged on the requesting member. Sent on the forward lane, to any member.
+/// Asks for copies of records that are corrupt on the requesting member. Sent on the forward channel, to any member.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RecordsRequest {
     /// At most 256; further ones are ignored.
@@ -1812,12 +1812,12 @@ pub struct RecordsRequest {
     pub revisions: ::prost::alloc::vec::Vec<Revision>,
 }
 /// A requested revision that is in neither list may be asked for again: the reply was full, or the replying member has not
-/// reached it, or does not know yet whether its own copy is damaged.
+/// reached it, or does not know yet whether its own copy is corrupt.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RecordsReply {
     #[prost(message, repeated, tag = "1")]
     pub copies: ::prost::alloc::vec::Vec<RecordCopy>,
-    /// The records that the replying member has compacted, or that are damaged there too.
+    /// The records that the replying member has compacted, or that are corrupt there too.
     #[prost(message, repeated, tag = "2")]
     pub absent: ::prost::alloc::vec::Vec<Revision>,
 }
@@ -1832,7 +1832,7 @@ pub struct RecordCopy {
 /// The purpose of a connection, chosen in its handshake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
-pub enum Lane {
+pub enum Channel {
     Unspecified = 0,
     /// Log entries from the leader, and their acknowledgements.
     Append = 1,
@@ -1849,32 +1849,32 @@ pub enum Lane {
     /// A single HashRequest, which compares the history of two members, or a single ReportRequest.
     Hash = 6,
 }
-impl Lane {
+impl Channel {
     /// String value of the enum field names used in the ProtoBuf definition.
     ///
     /// The values are not transformed in any way and thus are considered stable
     /// (if the ProtoBuf definition does not change) and safe for programmatic use.
     pub fn as_str_name(&self) -> &'static str {
         match self {
-            Self::Unspecified => "LANE_UNSPECIFIED",
-            Self::Append => "LANE_APPEND",
-            Self::Control => "LANE_CONTROL",
-            Self::Forward => "LANE_FORWARD",
-            Self::Snapshot => "LANE_SNAPSHOT",
-            Self::Discovery => "LANE_DISCOVERY",
-            Self::Hash => "LANE_HASH",
+            Self::Unspecified => "CHANNEL_UNSPECIFIED",
+            Self::Append => "CHANNEL_APPEND",
+            Self::Control => "CHANNEL_CONTROL",
+            Self::Forward => "CHANNEL_FORWARD",
+            Self::Snapshot => "CHANNEL_SNAPSHOT",
+            Self::Discovery => "CHANNEL_DISCOVERY",
+            Self::Hash => "CHANNEL_HASH",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
     pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
         match value {
-            "LANE_UNSPECIFIED" => Some(Self::Unspecified),
-            "LANE_APPEND" => Some(Self::Append),
-            "LANE_CONTROL" => Some(Self::Control),
-            "LANE_FORWARD" => Some(Self::Forward),
-            "LANE_SNAPSHOT" => Some(Self::Snapshot),
-            "LANE_DISCOVERY" => Some(Self::Discovery),
-            "LANE_HASH" => Some(Self::Hash),
+            "CHANNEL_UNSPECIFIED" => Some(Self::Unspecified),
+            "CHANNEL_APPEND" => Some(Self::Append),
+            "CHANNEL_CONTROL" => Some(Self::Control),
+            "CHANNEL_FORWARD" => Some(Self::Forward),
+            "CHANNEL_SNAPSHOT" => Some(Self::Snapshot),
+            "CHANNEL_DISCOVERY" => Some(Self::Discovery),
+            "CHANNEL_HASH" => Some(Self::Hash),
             _ => None,
         }
     }
@@ -1894,8 +1894,8 @@ pub enum Refusal {
     OldIncarnation = 5,
     /// The limit for connections is reached, either in total or for this caller.
     TooManyConnections = 6,
-    /// The callee does not support this lane.
-    UnknownLane = 7,
+    /// The callee does not support this channel.
+    UnknownChannel = 7,
 }
 impl Refusal {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -1911,7 +1911,7 @@ impl Refusal {
             Self::Removed => "REFUSAL_REMOVED",
             Self::OldIncarnation => "REFUSAL_OLD_INCARNATION",
             Self::TooManyConnections => "REFUSAL_TOO_MANY_CONNECTIONS",
-            Self::UnknownLane => "REFUSAL_UNKNOWN_LANE",
+            Self::UnknownChannel => "REFUSAL_UNKNOWN_CHANNEL",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -1924,7 +1924,7 @@ impl Refusal {
             "REFUSAL_REMOVED" => Some(Self::Removed),
             "REFUSAL_OLD_INCARNATION" => Some(Self::OldIncarnation),
             "REFUSAL_TOO_MANY_CONNECTIONS" => Some(Self::TooManyConnections),
-            "REFUSAL_UNKNOWN_LANE" => Some(Self::UnknownLane),
+            "REFUSAL_UNKNOWN_CHANNEL" => Some(Self::UnknownChannel),
             _ => None,
         }
     }

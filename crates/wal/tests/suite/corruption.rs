@@ -64,10 +64,10 @@ fn log_of_many_segments() -> FaultyDisk {
 }
 
 /// A corrupt file: the kind of corruption, the offset of the first changed byte, and the content.
-type Damaged = (&'static str, u64, Vec<u8>);
+type Corruption = (&'static str, u64, Vec<u8>);
 
 /// Corrupts a batch from byte `at` on in several ways. Ways that change nothing are left out.
-fn corruptions(bytes: &[u8], at: usize, batch_end: usize) -> Vec<Damaged> {
+fn corruptions(bytes: &[u8], at: usize, batch_end: usize) -> Vec<Corruption> {
     let mut flipped = bytes.to_vec();
     flipped[at] ^= 0x20;
     let mut zeroed = bytes.to_vec();

@@ -69,7 +69,7 @@ impl HubState {
     ) -> Result<(Run, Vec<MissingRecord>), ReadError> {
         let bytes_max = self.options().step_bytes_max;
         match Run::read(view, from, bytes_max) {
-            Err(ReadError::Damaged { .. }) => {
+            Err(ReadError::Corrupt { .. }) => {
                 Run::read_around(view, from, bytes_max, &self.shared.reader)
             }
             read => read.map(|run| (run, Vec::new())),

@@ -63,7 +63,7 @@ impl HubState {
                 }
                 return Ok(());
             }
-            Err(ReadError::Damaged { revision }) => {
+            Err(ReadError::Corrupt { revision }) => {
                 self.leave(number);
                 self.park(number, revision);
                 return Ok(());

@@ -431,7 +431,7 @@ fn fatal(error: ReadError) -> Result<(), FileError> {
     match error {
         ReadError::File(error) => Err(error),
         ReadError::Compacted
-        | ReadError::Damaged { .. }
+        | ReadError::Corrupt { .. }
         | ReadError::Future { .. }
         | ReadError::MemoryLimit
         | ReadError::WouldBlock => Ok(()),

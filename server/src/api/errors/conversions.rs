@@ -111,7 +111,7 @@ impl From<ProposeError> for CallError {
             ProposeError::TooManyRequests => EtcdError::RequestTooManyRequests,
             ProposeError::NoSpace => EtcdError::NoSpace,
             ProposeError::NoMemory => return CallError::LeaderHasNoMemory,
-            ProposeError::MemberTooOld { .. } | ProposeError::MemberSilent { .. } => {
+            ProposeError::MemberTooOld { .. } | ProposeError::MemberUnresponsive { .. } => {
                 return CallError::MemberTooOld(error.to_string());
             }
             ProposeError::Timeout => EtcdError::Timeout,
@@ -150,12 +150,12 @@ impl From<BackupError> for CallError {
     fn from(error: BackupError) -> CallError {
         CallError::Etcd(match error {
             BackupError::TooManyRequests => EtcdError::RequestTooManyRequests,
-            BackupError::NoRoom { .. } | BackupError::Aborted | BackupError::TooSlow { .. } => {
+            BackupError::NoSpace { .. } | BackupError::Aborted | BackupError::TooSlow { .. } => {
                 let is_too_slow = matches!(error, BackupError::TooSlow { .. });
                 return CallError::NoBackup { error: error.to_string(), is_too_slow };
             }
             BackupError::NoIncrement(error) => return CallError::NoIncrement(error.to_string()),
-            BackupError::Damaged(error) => return error.into(),
+            BackupError::Corrupt(error) => return error.into(),
             BackupError::Rewriting => return CallError::Unmended(error.to_string()),
             BackupError::Stopped => EtcdError::Stopped,
             BackupError::Failed(error) => {

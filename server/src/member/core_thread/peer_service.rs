@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kvorum_consensus::Channel;
 use kvorum_peer::{self as peer, CoreMember, Host, JoinCredentials, PeerRx, PeerTx};
-use kvorum_proto::peer::{DiscoverReply, JoinReply, Newcomer};
+use kvorum_proto::peer::{DiscoverReply, JoinReply, JoiningMember};
 use kvorum_types::MemberId;
 
 use crate::doctor::Doctor;
@@ -36,7 +36,7 @@ impl Host for PeerService {
         self.credentials.as_deref()
     }
 
-    async fn join(&self, request: Newcomer) -> JoinReply {
+    async fn join(&self, request: JoiningMember) -> JoinReply {
         self.member.answer_joining_member(request).await
     }
 

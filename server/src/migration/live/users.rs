@@ -13,7 +13,7 @@ use kvorum_machine::cluster_version;
 use kvorum_proto::entry::auth_change::Change;
 use kvorum_proto::entry::{
     AuthAddUser, AuthChange, AuthDisable, AuthEnable, AuthPermission, AuthUserRole, CommandKind,
-    RaiseLevel,
+    RaiseClusterVersion,
 };
 use prost::Message;
 use tempfile::TempPath;
@@ -104,10 +104,13 @@ pub(super) async fn copy(
     report("users or roles have changed: copying them");
     let cluster_version_min = cluster_version::of_command(CommandKind::Auth);
     if target.reader().cluster_version() < cluster_version_min {
-        let raise = RaiseLevel { level: cluster_version_min, ..RaiseLevel::default() }
-            .encode_to_vec()
-            .into();
-        let raised = target.member.propose(CommandKind::RaiseLevel, raise).await;
+        let raise = RaiseClusterVersion {
+            cluster_version: cluster_version_min,
+            ..RaiseClusterVersion::default()
+        }
+        .encode_to_vec()
+        .into();
+        let raised = target.member.propose(CommandKind::RaiseClusterVersion, raise).await;
         raised.map_err(|error| MigrateError::UsersNotCopied(error.to_string()))?;
     }
     let encode = |change| command(CommandKind::Auth, &AuthChange { change: Some(change) });

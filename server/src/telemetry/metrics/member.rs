@@ -198,12 +198,12 @@ pub(super) fn corruption(page: &mut Sampled, member: &CoreMember, scrubs: ScrubS
         "kvorum_store_mended_records",
         "Corrupt records that were repaired since the start or the last snapshot from another member",
     )
-    .set(counts.mended);
+    .set(counts.repaired);
     page.gauge(
         "kvorum_store_unmended_records",
         "Corrupt records that are needed and not repaired, lost ones included",
     )
-    .set(counts.unmended);
+    .set(counts.unrepaired);
     page.gauge("kvorum_store_lost_records", "Corrupt records of which no member has a copy")
         .set(member.repairs().lost_count());
     page.counter("kvorum_scrub_bytes_total", "Bytes of segments that the scrubber has verified")

@@ -266,7 +266,8 @@ fn operation(kind: CommandKind) -> &'static str {
         CommandKind::MemberUpdate => "MemberUpdate",
         CommandKind::MemberPromote => "MemberPromote",
         CommandKind::MemberObserve => "MemberObserve",
-        CommandKind::RaiseLevel => "RaiseLevel",
+        // The label is released, so it keeps the older word.
+        CommandKind::RaiseClusterVersion => "RaiseLevel",
         CommandKind::Auth => "Auth",
         CommandKind::Quota => "Quota",
         other => other.as_str_name(),

@@ -7,7 +7,7 @@
 
 use std::cell::OnceCell;
 
-use kvorum_proto::peer::{Handshake, Lane};
+use kvorum_proto::peer::{Channel, Handshake};
 use kvorum_server::fuzz::{self, CALLED, PeerStream};
 use prost::Message;
 use tokio::runtime::{Builder, Runtime};
@@ -87,25 +87,25 @@ pub(super) fn frames(payloads: &[Vec<u8>]) -> Vec<u8> {
 /// The initial inputs.
 pub fn seeds() -> Vec<Vec<u8>> {
     let (cluster, member, _) = CALLED;
-    let handshake = |lane: Lane| Handshake {
+    let handshake = |channel: Channel| Handshake {
         protocol_version: 1,
         cluster_id: cluster.0,
         from: 1,
         to: member.0,
         incarnation: 5,
-        lane: lane.into(),
-        greets: !matches!(lane, Lane::Discovery | Lane::Hash),
+        channel: channel.into(),
+        has_session_handshake: !matches!(channel, Channel::Discovery | Channel::Hash),
     };
-    let stream = |lane, messages: &[Vec<u8>]| {
-        let payloads = [&[handshake(lane).encode_to_vec()], messages].concat();
+    let stream = |channel, messages: &[Vec<u8>]| {
+        let payloads = [&[handshake(channel).encode_to_vec()], messages].concat();
         [b"kvorum\r\n", &*frames(&payloads)].concat()
     };
     let messages = peer_message::seeds();
     let streams = [
-        stream(Lane::Append, &messages[..2]),
-        stream(Lane::Snapshot, &messages[2..5]),
-        stream(Lane::Discovery, &[]),
-        stream(Lane::Hash, &[Vec::new(), vec![0; 300]]),
+        stream(Channel::Append, &messages[..2]),
+        stream(Channel::Snapshot, &messages[2..5]),
+        stream(Channel::Discovery, &[]),
+        stream(Channel::Hash, &[Vec::new(), vec![0; 300]]),
     ];
     streams.iter().flat_map(|stream| raw_and_sealed(&Writer::new().raw(stream))).collect()
 }

@@ -14,7 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kvorum_disk::{Disk, FaultyDisk};
 use kvorum_types::{ClusterId, MemberId, Position};
-use kvorum_wal::inspect::{self, Record, Shown, Summary};
+use kvorum_wal::inspect::{self, InspectedRecord, Record, Summary};
 use kvorum_wal::{LogEntry, OpenError, Options, Vote, Wal};
 
 use crate::input::{Input, Writer, raw_and_sealed};
@@ -54,7 +54,7 @@ pub fn wal(bytes: &[u8]) {
     let disk = lay_out(bytes);
     let before = files(&disk);
     let (mut shown, mut last_batch) = (Vec::new(), 0);
-    let verified = inspect::dump(&disk, Path::new(DIR), &mut |record: Shown<'_>| {
+    let verified = inspect::dump(&disk, Path::new(DIR), &mut |record: InspectedRecord<'_>| {
         check_place(&before, &record);
         last_batch = record.batch;
         shown.extend(entry_of(&record.record));
@@ -116,7 +116,7 @@ fn files(disk: &FaultyDisk) -> Vec<(String, Vec<u8>)> {
 }
 
 /// Checks that a record is in its file at the reported place, with matching checksums.
-fn check_place(files: &[(String, Vec<u8>)], shown: &Shown<'_>) {
+fn check_place(files: &[(String, Vec<u8>)], shown: &InspectedRecord<'_>) {
     let name = format!("{:016x}.wal", shown.segment);
     let file = files.iter().find(|(found, _)| *found == name).map(|(_, bytes)| bytes);
     let start = usize::try_from(shown.offset).expect("files are short");

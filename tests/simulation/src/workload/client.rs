@@ -361,7 +361,7 @@ impl<S: ClientWorld> Client<S> {
             RangeError::Compacted => CommandError::Compacted,
             RangeError::FutureRevision => CommandError::FutureRevision,
             // The world reports corruption that no fault has caused.
-            RangeError::Invalid(_) | RangeError::Store(ReadError::Damaged { .. }) => {
+            RangeError::Invalid(_) | RangeError::Store(ReadError::Corrupt { .. }) => {
                 return Failed::Refused;
             }
             RangeError::Store(error) => {
@@ -422,7 +422,7 @@ fn failed(error: &ProposeError) -> Failed {
         | ProposeError::NoSpace
         | ProposeError::NoMemory
         | ProposeError::MemberTooOld { .. }
-        | ProposeError::MemberSilent { .. }
+        | ProposeError::MemberUnresponsive { .. }
         | ProposeError::LeaderChanged
         | ProposeError::NotLeader => Failed::Refused,
         // The checkers' model has no quotas and no users. They notice if such a request has changed anything.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use kvorum_consensus::{Channel, PROGRESS_CHECK_TIME_MAX, Transport};
-use kvorum_proto::peer::{JoinReply, Newcomer};
+use kvorum_proto::peer::{JoinReply, JoiningMember};
 use kvorum_types::{ClusterId, MemberId};
 use openraft_rt::AsyncRuntime;
 
@@ -124,7 +124,7 @@ impl World {
         &self,
         me: MachineId,
         url: &str,
-        joining_member: Newcomer,
+        joining_member: JoiningMember,
     ) -> io::Result<JoinReply> {
         let asking = async {
             let at = self.reach(me, url).await?;
@@ -187,7 +187,7 @@ impl Transport for Endpoint {
         Err(failure)
     }
 
-    async fn announce(&self, url: &str, announcement: Newcomer) -> io::Result<JoinReply> {
+    async fn announce(&self, url: &str, announcement: JoiningMember) -> io::Result<JoinReply> {
         self.world.ask_to_join(self.machine, url, announcement).await
     }
 }

@@ -10,7 +10,7 @@ use kvorum_consensus::{
     AutoRestore, Autopilot, BackupWait, Directory, Discovery, DiscoveryError, Disks, Fact,
     Identity, Lobby, MemberSetup, NotStarted, StartEvent, StartInputs, Started, Takeover, Workers,
 };
-use kvorum_proto::peer::{DiscoverReply, DiscoveredMember, JoinReply, Newcomer};
+use kvorum_proto::peer::{DiscoverReply, DiscoveredMember, JoinReply, JoiningMember};
 use openraft_rt::AsyncRuntime;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
@@ -187,12 +187,12 @@ impl Discovery for Machine<'_> {
     fn ask_to_join<'a>(
         &'a self,
         url: &'a str,
-        request: Newcomer,
+        request: JoiningMember,
     ) -> BoxFuture<'a, io::Result<JoinReply>> {
         let profile = self.world.profile();
         let name = self.world.name_of(self.me);
         let is_observer = profile.switches.is_observer(name, profile.member_count);
-        self.world.ask_to_join(self.me, url, Newcomer { is_observer, ..request }).boxed()
+        self.world.ask_to_join(self.me, url, JoiningMember { is_observer, ..request }).boxed()
     }
 
     fn serve_lobby(&self, lobby: Arc<Lobby>) -> BoxFuture<'_, DiscoveryError> {

@@ -79,7 +79,7 @@ pub struct Tx {
     /// A message to repeat, and the number of messages to send before it.
     repeated: Option<(u64, Bytes)>,
     /// The handshake of a message that a test has lost. It goes with the next message, because the peer requires it.
-    lost_handshake: Option<peer::Greeting>,
+    lost_handshake: Option<peer::SessionHandshake>,
 }
 
 fn body(message: &Bytes) -> Option<Body> {
@@ -100,8 +100,8 @@ fn may_repeat(message: &Bytes) -> bool {
     )
 }
 
-fn handshake(message: &Bytes) -> Option<peer::Greeting> {
-    peer::Envelope::decode(message.clone()).ok()?.greeting
+fn handshake(message: &Bytes) -> Option<peer::SessionHandshake> {
+    peer::Envelope::decode(message.clone()).ok()?.session_handshake
 }
 
 impl Tx {
@@ -111,11 +111,15 @@ impl Tx {
             self.lost_handshake = handshake(&message).or(self.lost_handshake.take());
             return None;
         };
-        let greeting = self.lost_handshake.take().filter(|_| handshake(&passed).is_none());
-        if greeting.is_none() {
+        let session_handshake = self.lost_handshake.take().filter(|_| handshake(&passed).is_none());
+        if session_handshake.is_none() {
             return Some(passed);
         }
-        Some([&peer::Envelope { greeting }.encode_to_vec()[..], &passed[..]].concat().into())
+        Some(
+            [&peer::Envelope { session_handshake }.encode_to_vec()[..], &passed[..]]
+                .concat()
+                .into(),
+        )
     }
 
     async fn transmit(&mut self, message: Bytes) -> io::Result<()> {
@@ -179,7 +183,8 @@ impl PipeTx for Tx {
             }
             // A reversed connection begins on the control channel. Each side then names the channel that it carries.
             Some(Body::ReverseOpen(open)) => {
-                self.route.channel = Channel::from_wire(open.lane()).unwrap_or(self.route.channel);
+                self.route.channel =
+                    Channel::from_wire(open.channel()).unwrap_or(self.route.channel);
             }
             Some(Body::SnapshotHeader(header)) if header.since_revision != 0 => {
                 self.world.count_fault("seen: increments");

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use kvorum_consensus::Reconfiguration;
 use kvorum_disk::FaultyDisk;
-use kvorum_wal::inspect::{self, Shown};
+use kvorum_wal::inspect::{self, InspectedRecord};
 
 use super::World;
 use super::disk_layout::{MANIFEST, checkpoints, state_files};
@@ -202,7 +202,7 @@ struct Place {
 }
 
 impl Place {
-    fn of(dir: &'static Path, shown: &Shown<'_>) -> Place {
+    fn of(dir: &'static Path, shown: &InspectedRecord<'_>) -> Place {
         Place { dir, segment: shown.segment, offset: shown.offset, bytes: shown.bytes }
     }
 

@@ -179,7 +179,7 @@ async fn appliers_wait_for_the_only_member_with_a_copy_while_it_is_down() {
     // The client may time out. The entry is applied all the same.
     tokio::spawn(async move { endpoint.txn(put_if_unchanged(5)).await });
     eventually("both appliers to wait", async || {
-        let counts = [0, 1].map(|member| store(&cluster, member).corruption_counts().unmended);
+        let counts = [0, 1].map(|member| store(&cluster, member).corruption_counts().unrepaired);
         if counts == [1, 1] { Ok(()) } else { Err(counts) }
     })
     .await;

@@ -81,7 +81,7 @@ pub fn corrupt(cluster: &Cluster, member: usize, value: &[u8]) {
 
 /// Waits until a member has found and repaired this many records, and has replaced their segments.
 pub async fn wait_repaired(cluster: &Cluster, member: usize, count: u64) {
-    let expected = (CorruptionCounts { found: count, mended: count, unmended: 0 }, 0);
+    let expected = (CorruptionCounts { found: count, repaired: count, unrepaired: 0 }, 0);
     let store = store(cluster, member);
     eventually(&format!("member {member} to repair {count} records"), async || {
         let found = (store.corruption_counts(), store.corrupt_segment_count());

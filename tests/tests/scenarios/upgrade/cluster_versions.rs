@@ -41,7 +41,7 @@ async fn embed(cluster: &Cluster, member: usize) -> Server {
 async fn raise(server: &Server, cluster_version: u32) -> Result<(), ProposeError> {
     loop {
         let raised = server.raise_cluster_version(cluster_version).await;
-        if !matches!(raised, Err(ProposeError::MemberSilent { .. })) {
+        if !matches!(raised, Err(ProposeError::MemberUnresponsive { .. })) {
             return raised;
         }
         tokio::time::sleep(Duration::from_millis(50)).await;

@@ -31,7 +31,7 @@ use kvorum_upgrade::old_layout;
 use super::Directory;
 use super::formats::{ID, LIFECYCLE, RESTORING, Record, STARTS, WAL_LOCATION};
 use super::owned::{self, DEFAULT_WAL_DIR};
-use crate::environment::{StartError, disk_error};
+use crate::environment::{StartError, file_error};
 
 /// The beginning of the marker's name for [`Disposal::Preserve`].
 const PRESERVING: &str = "preserving-";
@@ -127,9 +127,9 @@ impl Directory {
     /// Prepares a directory without data for a restore.
     pub(crate) fn begin_restore(&self) -> Result<(), StartError> {
         // The marker comes first, so that the next start discards a restore that a crash has interrupted.
-        self.write(&RESTORING, &()).map_err(disk_error)?;
+        self.write(&RESTORING, &()).map_err(file_error)?;
         // An earlier start may have left an unused log. The files that describe it go too, or it would count as lost.
-        self.remove(&STARTS).and_then(|()| self.remove(&WAL_LOCATION)).map_err(disk_error)?;
+        self.remove(&STARTS).and_then(|()| self.remove(&WAL_LOCATION)).map_err(file_error)?;
         Ok(kvorum_wal::discard_unused(&*self.disk, &self.wal_dir)?)
     }
 

@@ -11,7 +11,7 @@ use super::formats::{
     ID, JOINED, KNOWN_URLS, MEMBERS_WITH_DATA, OUTDATED, REMOVED, RESTORING, Removal, UNUSABLE,
 };
 use super::{Directory, wal_location};
-use crate::environment::{Autopilot, FatalError, StartError, disk_error};
+use crate::environment::{Autopilot, FatalError, StartError, file_error};
 
 /// The state of a directory, and the ids in its log.
 pub(crate) struct Found {
@@ -26,13 +26,13 @@ impl Directory {
     /// Reads the state. Changes nothing. An error of the disk is returned as such, and is never taken for corruption.
     pub(crate) fn examine(&self) -> Result<Found, StartError> {
         wal_location::check(self)?;
-        let ids = self.readable_identity().map_err(disk_error)?;
+        let ids = self.readable_identity().map_err(file_error)?;
         let found = |state| Ok(Found { state, ids, error: None });
-        if self.is_setting_aside().map_err(disk_error)? {
+        if self.is_setting_aside().map_err(file_error)? {
             return found(State::SettingAside);
         }
         let has_state = kvorum_upgrade::log_evidence(&*self.disk, &self.member_dir)?.has_state();
-        if self.has(&RESTORING).map_err(disk_error)? {
+        if self.has(&RESTORING).map_err(file_error)? {
             // A restore writes the state last.
             return found(State::Restoring { is_complete: has_state });
         }
@@ -70,7 +70,7 @@ impl Directory {
 
     /// True if `--force-new-cluster` has taken effect on this data, at any start.
     pub(crate) fn was_ever_forced(&self) -> Result<bool, StartError> {
-        Ok(self.read(&KNOWN_URLS).map_err(disk_error)?.is_some_and(|known| known.is_forced))
+        Ok(self.read(&KNOWN_URLS).map_err(file_error)?.is_some_and(|known| known.is_forced))
     }
 
     /// The identity of a log that has to exist.
@@ -94,12 +94,12 @@ impl Directory {
             return Err(self.missing_log().into());
         }
         let Some(ids) = ids else { return Ok(State::Empty) };
-        let unusable = self.read(&UNUSABLE).map_err(disk_error)?.flatten();
+        let unusable = self.read(&UNUSABLE).map_err(file_error)?.flatten();
         let ended = self.removal()?.or(unusable.map(|reason| State::Corrupt { reason }));
         if !is_unused {
             return ended.map_or_else(|| self.state_with_data(), Ok);
         }
-        let state = self.state_without_data(ids).map_err(disk_error)?;
+        let state = self.state_without_data(ids).map_err(file_error)?;
         Ok(match ended.and_then(|ended| ended.problem()) {
             Some(reason) => State::Refused { reason, has_joined: state == State::Joining },
             None => state,
@@ -118,7 +118,7 @@ impl Directory {
 
     fn state_with_data(&self) -> Result<State, StartError> {
         // The newer log may be back on its own volume, while the file is still here.
-        if let Some(lacks) = self.read(&OUTDATED).map_err(disk_error)? {
+        if let Some(lacks) = self.read(&OUTDATED).map_err(file_error)? {
             let log = inspect::verify(&*self.disk, &self.wal_dir)?;
             let voted_term = log.vote.map_or(0, |vote| vote.term);
             if (DiskEnd { voted_term, last: log.last.or(log.purged) }).lacks(lacks) {
@@ -126,7 +126,7 @@ impl Directory {
             }
         }
         // A member that had no data has ignored the flag.
-        let is_forced = self.had_force_flag().map_err(disk_error)? && self.was_ever_forced()?;
+        let is_forced = self.had_force_flag().map_err(file_error)? && self.was_ever_forced()?;
         Ok(if is_forced { State::Forced } else { State::Member })
     }
 
@@ -137,7 +137,7 @@ impl Directory {
     }
 
     fn removal(&self) -> Result<Option<State>, StartError> {
-        let removal = self.read(&REMOVED).map_err(disk_error)?;
+        let removal = self.read(&REMOVED).map_err(file_error)?;
         Ok(removal.map(|removal| State::Removed { by_force: removal.by_force }))
     }
 }

@@ -4,12 +4,12 @@ use kvorum_policy::lifecycle::{Flags, ForceFlag, State};
 use tracing::warn;
 
 use super::inputs::StartInputs;
-use crate::environment::{Autopilot, StartError, disk_error};
+use crate::environment::{Autopilot, StartError, file_error};
 
 pub(super) fn read(inputs: &StartInputs<'_>) -> Result<Flags, StartError> {
     let force = match inputs.force_new_cluster {
         false => ForceFlag::Absent,
-        true if inputs.directory.had_force_flag().map_err(disk_error)? => ForceFlag::Repeated,
+        true if inputs.directory.had_force_flag().map_err(file_error)? => ForceFlag::Repeated,
         true => ForceFlag::New,
     };
     let autopilot = inputs.autopilot.as_ref();
@@ -46,5 +46,5 @@ pub(super) fn warn_of_ignored_force(inputs: &StartInputs<'_>, flags: &Flags, sta
 pub(super) fn record_force(inputs: &StartInputs<'_>) -> Result<(), StartError> {
     let recorded = inputs.directory.record_force_flag(inputs.force_new_cluster);
     // Only the autopilot acts on the record. Without it, an error here would hide that the force is done.
-    if inputs.autopilot.is_some() { recorded.map_err(disk_error) } else { Ok(()) }
+    if inputs.autopilot.is_some() { recorded.map_err(file_error) } else { Ok(()) }
 }

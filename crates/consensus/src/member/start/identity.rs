@@ -18,7 +18,7 @@ use tracing::{info, warn};
 use super::inputs::{Discovery, DiscoveryError, Identity, NotStarted, StartEvent, StartInputs};
 use super::lobby::Lobby;
 use super::search::{Searcher, log_failed_restore};
-use crate::environment::{Autopilot, Decision, Runtime, StartError, disk_error};
+use crate::environment::{Autopilot, Decision, Runtime, StartError, file_error};
 use crate::member::files::Found;
 use crate::member::files::formats::{ID, KNOWN_URLS, MEMBERS_WITH_DATA};
 use crate::membership::autopilot::KnownUrls;
@@ -115,8 +115,8 @@ async fn search_and_prepare<R: Runtime>(
         );
     }
     let searcher =
-        Searcher::new::<R>(inputs, lobby, found, flags, autopilot).map_err(disk_error)?;
-    let (action, with_data) = searcher.run::<R>().await.map_err(disk_error)?;
+        Searcher::new::<R>(inputs, lobby, found, flags, autopilot).map_err(file_error)?;
+    let (action, with_data) = searcher.run::<R>().await.map_err(file_error)?;
     let joined = match action {
         Action::Join(joined) => joined,
         Action::SetAside { joined, may_be_last_copy } => {
@@ -124,7 +124,7 @@ async fn search_and_prepare<R: Runtime>(
                 true => inputs.directory.preserve(MemberId(joined.member_id)),
                 false => inputs.directory.discard(!found.state.is_without_data()),
             };
-            let retained = retained.map_err(disk_error)?;
+            let retained = retained.map_err(file_error)?;
             info!(kept = ?retained, "autopilot: set the old data aside: this member has a new id");
             (inputs.report)(StartEvent::Decided(Decision::SetAside));
             joined
@@ -140,7 +140,7 @@ async fn search_and_prepare<R: Runtime>(
         }
         action => unreachable!("{action:?} ends a search, in {:?}", found.state),
     };
-    save_identity(inputs, joined, &with_data).map(Next::Open).map_err(disk_error)
+    save_identity(inputs, joined, &with_data).map(Next::Open).map_err(file_error)
 }
 
 /// Saves what a member with autopilot must know if it restarts before its first entry.
@@ -183,7 +183,7 @@ async fn restore<R: Runtime>(
     let takeover = match restoring.await {
         Ok(takeover) => takeover,
         Err(error) => {
-            directory.discard_restore().map_err(disk_error)?;
+            directory.discard_restore().map_err(file_error)?;
             let reason = format!("state empty: {}", log_failed_restore(&error));
             (inputs.report)(StartEvent::Waiting(&reason));
             R::sleep(RETRY_ELECTIONS * inputs.election_timeout).await;
@@ -191,7 +191,7 @@ async fn restore<R: Runtime>(
         }
     };
     let quorum = u32::try_from(quorum).unwrap_or(u32::MAX);
-    directory.record_attempt(identity.member, quorum).map_err(disk_error)?;
+    directory.record_attempt(identity.member, quorum).map_err(file_error)?;
     (inputs.report)(StartEvent::Decided(Decision::Bootstrap));
     let identity = Identity { initial_members: Vec::new(), initialise: false, ..identity };
     Ok(Next::OpenRestored(identity, takeover))

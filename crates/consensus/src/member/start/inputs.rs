@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use kvorum_proto::peer::{self, DiscoverReply, DiscoveredMember, JoinReply, Joined, Newcomer};
+use kvorum_proto::peer::{self, DiscoverReply, DiscoveredMember, JoinReply, Joined, JoiningMember};
 use kvorum_types::{ClusterId, MemberId};
 
 use super::lobby::Lobby;
@@ -128,7 +128,7 @@ pub trait Discovery: Sync {
     fn ask_to_join<'a>(
         &'a self,
         url: &'a str,
-        request: Newcomer,
+        request: JoiningMember,
     ) -> BoxFuture<'a, io::Result<JoinReply>>;
 
     /// Lets the lobby answer on the peer ports until the future is dropped. Returns only if that is impossible.

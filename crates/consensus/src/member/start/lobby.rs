@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use kvorum_policy::membership::joins::Deferral;
 use kvorum_proto::peer::join_reply::Outcome;
-use kvorum_proto::peer::{BootstrapOffer, JoinReply, Newcomer};
+use kvorum_proto::peer::{BootstrapOffer, JoinReply, JoiningMember};
 use kvorum_types::MemberId;
 use parking_lot::Mutex;
 
@@ -34,7 +34,7 @@ struct State {
 
 impl Lobby {
     /// Answers another searching member, or the announcement of a running one. The caller has checked its proof.
-    pub fn answer(&self, joining_member: &Newcomer) -> JoinReply {
+    pub fn answer(&self, joining_member: &JoiningMember) -> JoinReply {
         let mut state = self.state.lock();
         if let Some(id) = former_id(joining_member) {
             state.record_caller(id, joining_member.peer_urls.first());
@@ -72,7 +72,7 @@ impl Lobby {
         self.state.lock().refusal = Some(reason);
     }
 
-    pub(super) fn set(&self, own: &Newcomer, offer: Option<BootstrapOffer>) {
+    pub(super) fn set(&self, own: &JoiningMember, offer: Option<BootstrapOffer>) {
         let mut state = self.state.lock();
         state.offer = offer.filter(|_| state.callers.is_empty());
         state.id = MemberId(own.member_id);
@@ -91,6 +91,6 @@ impl State {
 }
 
 /// Corrupt data may have no readable id.
-fn former_id(joining_member: &Newcomer) -> Option<MemberId> {
+fn former_id(joining_member: &JoiningMember) -> Option<MemberId> {
     joining_member.former.map(|former| MemberId(former.member_id.max(1)))
 }

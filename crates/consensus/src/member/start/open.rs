@@ -9,7 +9,7 @@ use kvorum_policy::lifecycle::State;
 use kvorum_types::MemberId;
 use kvorum_wal::Wal;
 
-use crate::environment::{Environment, MemberSetup, Settings, StartError, disk_error, random};
+use crate::environment::{Environment, MemberSetup, Settings, StartError, file_error, random};
 use crate::health::{StartRecords, Starts};
 use crate::member::files::formats::{
     FORCED_PEERS, ID, JOINED, KNOWN_URLS, LAST_MEMBERS, LIFECYCLE, MEMBERS_WITH_DATA, OUTDATED,
@@ -46,14 +46,14 @@ pub(crate) fn open_log<E: Environment>(
     // A member without data may start under new ids. The files about its earlier ids, even a removal, then no longer apply.
     let has_same_ids = ids.map(|it| (it.cluster, it.member)) == Some((cluster, id));
     if state.is_without_data() && !has_same_ids {
-        forget_earlier_id(directory, ids.is_some()).map_err(disk_error)?;
+        forget_earlier_id(directory, ids.is_some()).map_err(file_error)?;
         kvorum_wal::discard_unused(&**disk, wal_dir)?;
-    } else if directory.has(&REMOVED).map_err(disk_error)? {
+    } else if directory.has(&REMOVED).map_err(file_error)? {
         return Err(StartError::Removed);
     }
 
     // A new log gets a new directory id, by which the peers notice that this member's disk was wiped.
-    let stored = directory.read(&STARTS).map_err(disk_error)?;
+    let stored = directory.read(&STARTS).map_err(file_error)?;
     let is_starts_file_corrupt = stored == Some(None);
     let mut starts = stored.clone().flatten().unwrap_or_default();
     let needs_new_id = ids.is_none() || starts.directory_id == 0;
@@ -64,7 +64,7 @@ pub(crate) fn open_log<E: Environment>(
     // No start may find a new log beside the directory id of one that was wiped. Otherwise the file comes after the log,
     // because the autopilot takes it for a sign that there was a log.
     if ids.is_none() && stored.is_some() {
-        save_starts(&starts).map_err(disk_error)?;
+        save_starts(&starts).map_err(file_error)?;
     }
     save_peer_list(directory, &setup.settings);
 
@@ -73,13 +73,13 @@ pub(crate) fn open_log<E: Environment>(
     let options = setup.wal.clone();
     let wal = kvorum_wal::open_synced(disk.clone(), wal_dir, cluster, id, options, synced_index)?;
     if needs_new_id && state.is_without_data() {
-        save_starts(&starts).map_err(disk_error)?;
+        save_starts(&starts).map_err(file_error)?;
     } else if is_starts_file_corrupt {
         // This only ends the warning about the corrupt file, so a failure stops no start.
         drop(save_starts(&starts));
     }
     warn_if_torn(&wal);
-    end_restore_unless_repeated(directory, &setup.settings, &state).map_err(disk_error)?;
+    end_restore_unless_repeated(directory, &setup.settings, &state).map_err(file_error)?;
 
     // The log decides the state: without a vote or an entry this is still a first start, however often it was tried.
     let has_voted = wal.recovered.vote.is_some_and(|vote| vote.term > 0);
@@ -92,8 +92,8 @@ pub(crate) fn open_log<E: Environment>(
     };
 
     // Bring the directory in line with that state, for the next start.
-    directory.record_wal_location(wal.recovered.identity).map_err(disk_error)?;
-    remove_stale_files(directory, &state).map_err(disk_error)?;
+    directory.record_wal_location(wal.recovered.identity).map_err(file_error)?;
+    remove_stale_files(directory, &state).map_err(file_error)?;
     Ok(OpenLog { wal, state, starts: Arc::new(StartRecords::new(starts)) })
 }
 

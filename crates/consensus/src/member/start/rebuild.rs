@@ -15,7 +15,7 @@ use std::sync::Arc;
 use kvorum_disk::is_out_of_space;
 use kvorum_machine::{Checkpoints, Leadership};
 use kvorum_policy::lifecycle::{Action, Event, Exit, Flags, Force, Refusals, State, decide};
-use kvorum_proto::peer::greeting::Refusal;
+use kvorum_proto::peer::session_handshake::Refusal;
 use kvorum_types::{MemberId, Position};
 use kvorum_wal::Log;
 
@@ -24,7 +24,7 @@ use super::replay;
 use super::startup_workers::StartupWorkers;
 use crate::environment::{
     Channel, Clock, Divergence, Environment, FatalError, MemberSetup, Notifier, PipeRx, PipeTx,
-    Settings, StartError, Stop, Transport, disk_error, log_error,
+    Settings, StartError, Stop, Transport, file_error, log_error,
 };
 use crate::member::files::Directory;
 use crate::peers::messages::{Entry, Membership, Payload, membership};
@@ -109,7 +109,7 @@ impl Remains {
             true => PeerList::new(),
             false => open::peer_list(directory, settings),
         };
-        peers.extend(open::last_members(directory).map_err(disk_error)?);
+        peers.extend(open::last_members(directory).map_err(file_error)?);
         let mut remains = Remains { peers, voters: Vec::new(), history: History::default() };
         let memberships =
             kvorum_upgrade::memberships(&*directory.disk, &directory.member_dir, checkpoints);
@@ -221,7 +221,7 @@ async fn fetch_from_any<E: Environment>(
             if by_force {
                 // The log may have acknowledged writes that the forced member lacks. With this record it is never deleted.
                 let Settings { cluster, id, .. } = setup.settings;
-                Directory::of(setup).record_removal(cluster, id, true).map_err(disk_error)?;
+                Directory::of(setup).record_removal(cluster, id, true).map_err(file_error)?;
             }
             return Err(StartError::Removed);
         }

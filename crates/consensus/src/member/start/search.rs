@@ -10,7 +10,7 @@ use kvorum_policy::lifecycle::{
     Wait, decide,
 };
 use kvorum_proto::peer::join_reply::Outcome;
-use kvorum_proto::peer::{FormerIdentity, Joined, Newcomer, Node};
+use kvorum_proto::peer::{FormerIdentity, Joined, JoiningMember, Node};
 use kvorum_types::MemberId;
 
 use super::inputs::{BackupWait, StartEvent, StartInputs};
@@ -93,7 +93,7 @@ impl<'a> Searcher<'a> {
     pub(super) async fn run<R: Runtime>(mut self) -> io::Result<(Action, MembersWithData)> {
         let pause = self.flags.election_timeout / REQUESTS_PER_ELECTION;
         let discovery = self.inputs.discovery;
-        let ask = |url: String, request: Newcomer, delay: Duration| async move {
+        let ask = |url: String, request: JoiningMember, delay: Duration| async move {
             R::sleep(delay).await;
             (discovery.ask_to_join(&url, request).await, url)
         };
@@ -136,17 +136,17 @@ impl<'a> Searcher<'a> {
         }
     }
 
-    fn request(&self) -> Newcomer {
+    fn request(&self) -> JoiningMember {
         let Node { id, name, peer_urls } = self.facts.own.clone();
         let duplicate_time = self.duplicate.map_or(Duration::ZERO, |(_, time)| time);
-        Newcomer {
+        JoiningMember {
             member_id: id,
             name,
             peer_urls,
             former: self.former,
             duplicate_millis: u64::try_from(duplicate_time.as_millis()).unwrap_or(u64::MAX),
             knows_attempts: true,
-            ..Newcomer::default()
+            ..JoiningMember::default()
         }
     }
 

@@ -40,7 +40,7 @@ use super::startup_workers::StartupWorkers;
 use super::workers::build_workers;
 use crate::environment::{
     Clock, Environment, FatalError, MemberSetup, Runtime, Settings, StartError, Stop, Transport,
-    Workers, disk_error, random,
+    Workers, file_error, random,
 };
 use crate::member::admission::{Admission, Saver};
 use crate::member::background::{store_step, tasks};
@@ -151,11 +151,11 @@ async fn carry_out<R: Runtime>(
             identity::search::<R>(inputs, autopilot, flags, found).await
         }
         (Action::FinishSettingAside, _) => {
-            inputs.directory.finish_setting_aside().map_err(disk_error)?;
+            inputs.directory.finish_setting_aside().map_err(file_error)?;
             Ok(Next::Examine)
         }
         (Action::DiscardRestore, _) => {
-            inputs.directory.discard_restore().map_err(disk_error)?;
+            inputs.directory.discard_restore().map_err(file_error)?;
             Ok(Next::Examine)
         }
         (Action::Exit(exit), _) => Err(identity::refusal(exit, found)),
@@ -209,7 +209,7 @@ pub(crate) async fn open_member<E: Environment>(
         false => pending_force_entry(settings.id, &machine, &log, &mut startup).await?,
     };
     if forced.is_some() || settings.force_new_cluster {
-        open::record_force(&directory).map_err(disk_error)?;
+        open::record_force(&directory).map_err(file_error)?;
         state = State::Forced;
     }
 
@@ -239,7 +239,7 @@ pub(crate) async fn open_member<E: Environment>(
     let transfers = components.snapshots.transfers.clone();
     let saver =
         Saver::load(directory, components.pilot.clone(), transfers, open::is_in_attempt(&machine));
-    let saver = saver.map_err(disk_error)?;
+    let saver = saver.map_err(file_error)?;
     let workers = build_workers(&components, startup, machine, maintainer);
 
     // 8. Run Raft and the tasks.

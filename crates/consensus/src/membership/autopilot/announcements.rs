@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use kvorum_proto::peer::join_reply::Outcome;
-use kvorum_proto::peer::{FormerIdentity, JoinDeferral, Newcomer};
+use kvorum_proto::peer::{FormerIdentity, JoinDeferral, JoiningMember};
 use kvorum_types::{MemberId, without_scheme};
 use parking_lot::Mutex;
 
@@ -146,7 +146,7 @@ impl<E: Environment> Pilot<E> {
     }
 
     /// The reply of a member to an announcement.
-    pub(super) fn answer_announcement(&self, announcement: &Newcomer) -> JoinDeferral {
+    pub(super) fn answer_announcement(&self, announcement: &JoiningMember) -> JoinDeferral {
         let sender = announcement.former.filter(|it| it.cluster_id == self.raft.settings.cluster.0);
         let removed =
             sender.map(|it| MemberId(it.member_id)).filter(|id| self.raft.has_removed(*id));
@@ -161,20 +161,20 @@ impl<E: Environment> Pilot<E> {
     }
 
     /// The request by which this member makes itself known. It asks for no id.
-    pub(super) fn announcement(&self, autopilot: &Autopilot) -> Newcomer {
+    pub(super) fn announcement(&self, autopilot: &Autopilot) -> JoiningMember {
         let cluster_id = self.raft.settings.cluster.0;
         let member_id = self.raft.id.0;
-        Newcomer {
+        JoiningMember {
             name: autopilot.name.clone(),
             peer_urls: autopilot.peer_urls.clone(),
             former: Some(FormerIdentity { cluster_id, member_id }),
             is_announcement: true,
-            ..Newcomer::default()
+            ..JoiningMember::default()
         }
     }
 
     /// Returns the member with data that has answered, if any.
-    async fn announce(&self, url: &str, announcement: Newcomer) -> Option<MemberId> {
+    async fn announce(&self, url: &str, announcement: JoiningMember) -> Option<MemberId> {
         let reply = self.peers.dialer.announce::<E::Runtime>(url, announcement).await?;
         let Some(Outcome::Deferral(deferral)) = reply.outcome else { return None };
         let by = MemberId(deferral.holder_id);

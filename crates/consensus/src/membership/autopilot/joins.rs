@@ -11,7 +11,7 @@ use std::sync::Arc;
 use kvorum_policy::membership::are_same_urls;
 use kvorum_policy::membership::joins::{self, Admission, Deferral, Predecessor};
 use kvorum_proto::peer::join_reply::Outcome;
-use kvorum_proto::peer::{self, JoinDeferral, JoinReply, Joined, Newcomer};
+use kvorum_proto::peer::{self, JoinDeferral, JoinReply, Joined, JoiningMember};
 use kvorum_types::MemberId;
 use tokio::sync::oneshot;
 
@@ -22,7 +22,7 @@ use crate::peers::messages::membership;
 
 impl<E: Environment> Pilot<E> {
     /// The decision runs in its own task, so it survives a cancelled request. The joining member's retry finds the result.
-    pub(crate) async fn answer(self: &Arc<Self>, joining_member: Newcomer) -> JoinReply {
+    pub(crate) async fn answer(self: &Arc<Self>, joining_member: JoiningMember) -> JoinReply {
         let this = self.clone();
         let (reply, replied) = oneshot::channel();
         E::spawn(async move {
@@ -36,7 +36,7 @@ impl<E: Environment> Pilot<E> {
         JoinReply { outcome: replied.await.ok() }
     }
 
-    async fn decide(&self, joining_member: &Newcomer) -> Result<Outcome, Deferral> {
+    async fn decide(&self, joining_member: &JoiningMember) -> Result<Outcome, Deferral> {
         let autopilot = self.raft.settings.autopilot.as_ref().ok_or(Deferral::NoAutopilot)?;
         if joining_member.is_announcement {
             return Ok(Outcome::Deferral(self.answer_announcement(joining_member)));
@@ -69,7 +69,7 @@ impl<E: Environment> Pilot<E> {
     }
 
     /// The outcome for a joining member that is listed, or was.
-    fn look_up(&self, joining_member: &Newcomer) -> Option<Outcome> {
+    fn look_up(&self, joining_member: &JoiningMember) -> Option<Outcome> {
         let asked = MemberId(joining_member.member_id);
         if self.raft.reader.removed().contains(&asked) {
             return Some(Outcome::IsRemoved(true));
@@ -131,7 +131,7 @@ impl<E: Environment> Pilot<E> {
     async fn admit(
         &self,
         autopilot: &Autopilot,
-        joining_member: &Newcomer,
+        joining_member: &JoiningMember,
     ) -> Result<(), Deferral> {
         let id = MemberId(joining_member.member_id);
         let Admission { predecessors, is_learner } =

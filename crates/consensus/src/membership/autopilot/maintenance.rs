@@ -205,7 +205,7 @@ impl<E: Environment> Pilot<E> {
     pub(super) async fn confirmed_downtime(&self, id: MemberId) -> Downtime {
         let others = self.health.reachable().into_iter().filter(|other| *other != id);
         let replies = self.health.probe_all(others, id).await;
-        let theirs = replies.iter().filter_map(|(_, reply)| reply.silent_millis).min();
+        let theirs = replies.iter().filter_map(|(_, reply)| reply.unresponsive_millis).min();
         let own = self.health.peer_health.downtimes.with_quorum(id);
         let time = theirs.map_or(own.time, |millis| own.time.min(Duration::from_millis(millis)));
         Downtime { time, has_answered: own.has_answered || theirs.is_some() }

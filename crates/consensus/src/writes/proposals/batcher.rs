@@ -92,7 +92,8 @@ impl Proposals {
 
     /// Queues a raise of the cluster version. The caller has checked that every member understands the new one.
     pub(crate) async fn enqueue_raise(&self, request: Bytes) -> Answer {
-        self.push_and_wait(Sender::Member, CommandKind::RaiseLevel, request, Queue::push).await
+        self.push_and_wait(Sender::Member, CommandKind::RaiseClusterVersion, request, Queue::push)
+            .await
     }
 
     /// Accepts commands up to this cluster version from now on, because the cluster has reached it.

@@ -81,7 +81,7 @@ pub fn purged(disk: &FaultyDisk) -> Option<u64> {
 pub fn entry_bytes_up_to(disk: &FaultyDisk, last: u64) -> u64 {
     let disk = disk.fork();
     let (purged, mut bytes) = (purged(&disk), 0);
-    let mut add = |inspected: inspect::Shown<'_>| {
+    let mut add = |inspected: inspect::InspectedRecord<'_>| {
         if let Record::Entry { position, .. } = inspected.record
             && Some(position.index) > purged
             && position.index <= last

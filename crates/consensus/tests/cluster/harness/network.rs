@@ -30,7 +30,7 @@ type OnMessage<T> = Box<dyn FnMut(MemberId, MemberId, Channel, &Bytes) -> T + Se
 type Rewrite = Box<dyn FnMut(&mut Body) + Send>;
 
 /// Changes or drops the handshake of a message on its way.
-type HandshakeRewrite = fn(peer::Greeting) -> Option<peer::Greeting>;
+type HandshakeRewrite = fn(peer::SessionHandshake) -> Option<peer::SessionHandshake>;
 
 /// The decoded body of a message.
 pub fn body_of(message: &Bytes) -> Body {
@@ -71,11 +71,13 @@ impl Rules {
         // A refusal is a handshake alone.
         let Some(body) = &mut decoded.body else { return Some(message) };
         let envelope = peer::Envelope::decode(message.clone()).expect("members send messages");
-        self.run_ids.extend(envelope.greeting.as_ref().map(|sent| (route.from, sent.run_id)));
+        self.run_ids
+            .extend(envelope.session_handshake.as_ref().map(|sent| (route.from, sent.run_id)));
         if self.rewrite.is_some() || self.handshake_rewrite.is_some() {
             self.rewrite.iter_mut().for_each(|rewrite| rewrite(body));
-            let greeting = envelope.greeting.and_then(self.handshake_rewrite.unwrap_or(Some));
-            let envelope = peer::Envelope { greeting };
+            let session_handshake =
+                envelope.session_handshake.and_then(self.handshake_rewrite.unwrap_or(Some));
+            let envelope = peer::Envelope { session_handshake };
             message = [envelope.encode_to_vec(), decoded.encode_to_vec()].concat().into();
         }
         let Route { from, to, channel } = route;

@@ -6,7 +6,7 @@ use std::pin::pin;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use kvorum_consensus::{Channel, PipeRx, PipeTx};
-use kvorum_proto::peer::{Envelope, Greeting};
+use kvorum_proto::peer::{Envelope, SessionHandshake};
 use kvorum_simulation::runtime::scheduler;
 use kvorum_simulation::world::{Route, Rx, Tx};
 use kvorum_types::MemberId;
@@ -23,13 +23,14 @@ pub struct Pipe {
     tx: Tx,
     rx: Rx,
     /// Goes with the first message, unless that has a handshake of its own.
-    handshake: Option<Greeting>,
+    handshake: Option<SessionHandshake>,
 }
 
 impl Pipe {
     pub async fn send(&mut self, message: Bytes) {
-        let own = Envelope::decode(message.clone()).expect("tests send messages").greeting;
-        let envelope = Envelope { greeting: self.handshake.take().filter(|_| own.is_none()) };
+        let own = Envelope::decode(message.clone()).expect("tests send messages").session_handshake;
+        let envelope =
+            Envelope { session_handshake: self.handshake.take().filter(|_| own.is_none()) };
         self.tx.send(&[envelope.encode_to_vec().into(), message]).await.expect("the pipe is open");
     }
 
@@ -48,7 +49,11 @@ impl Node {
         let serving = async move { member.serve(channel, from, tx, rx).await };
         world.spawn_on(callee, with_budget(serving).boxed());
         let run_id = self.network.run_id_of(from);
-        Pipe { tx: here.0, rx: here.1, handshake: Some(Greeting { run_id, ..Greeting::default() }) }
+        Pipe {
+            tx: here.0,
+            rx: here.1,
+            handshake: Some(SessionHandshake { run_id, ..SessionHandshake::default() }),
+        }
     }
 }
 

@@ -67,10 +67,10 @@ fn check_flags(facts: &Facts, findings: &mut Findings) {
 }
 
 fn check_files(facts: &Facts, findings: &mut Findings) {
-    for (member, JwksState { file, error, keys, damaged_key }) in key_files(facts) {
+    for (member, JwksState { file, error, keys, corrupt_key }) in key_files(facts) {
         let remedy = "write the issuer's JSON web key set into the file: the member reads it without a restart";
         let Some(error) = error else {
-            if let Some(key) = damaged_key {
+            if let Some(key) = corrupt_key {
                 let evidence =
                     format!("in {file}, {key}. The member refuses the tokens of that key");
                 findings.add(Warning, "jwks-unusable", Some(member), evidence, remedy);

@@ -10,7 +10,7 @@ fn settings(audience: &str, key_ids: &[&str], error: Option<&str>) -> Option<Ext
     let jwks = JwksState {
         file: "/jwks.json".to_owned(),
         error: error.map(str::to_owned),
-        damaged_key: None,
+        corrupt_key: None,
         keys: key_ids.iter().map(|id| (*id).to_owned()).collect(),
     };
     Some(ExternalIdentities { flags: vec![flag], jwks: Some(jwks) })
@@ -44,7 +44,7 @@ fn a_broken_file_is_critical_only_if_no_keys_are_left() {
 #[test]
 fn a_corrupt_key_beside_good_ones_is_reported() {
     let mut last = settings("kvorum", &["a", "b"], None).unwrap();
-    last.jwks.as_mut().unwrap().damaged_key = Some("the key is too short".to_owned());
+    last.jwks.as_mut().unwrap().corrupt_key = Some("the key is too short".to_owned());
     assert_eq!(findings(Some(last)), [("jwks-unusable", Warning)]);
 }
 

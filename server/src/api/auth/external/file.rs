@@ -98,7 +98,7 @@ impl JwksFile {
             file,
             error: last_read.error.clone(),
             keys: set.names(),
-            damaged_key: set.corrupt.first().cloned(),
+            corrupt_key: set.corrupt.first().cloned(),
         }
     }
 

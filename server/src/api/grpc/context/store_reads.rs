@@ -86,7 +86,7 @@ impl Context {
         error: RangeError,
     ) -> Result<(), CallError> {
         match error {
-            RangeError::Store(ReadError::Damaged { revision }) => Ok(waiter.wait(revision).await?),
+            RangeError::Store(ReadError::Corrupt { revision }) => Ok(waiter.wait(revision).await?),
             other => Err(self.range_error(other)),
         }
     }
@@ -99,7 +99,7 @@ impl Context {
         keys: Vec<KeyRange>,
     ) -> Result<(), CallError> {
         let store = self.member.store(permit);
-        if store.corruption_counts().unmended == 0 {
+        if store.corruption_counts().unrepaired == 0 {
             return Ok(());
         }
         // Catch up first: a key that was overwritten through another member no longer needs its old record.
@@ -120,5 +120,5 @@ impl Context {
 
 /// True if a read has failed only because it may not wait.
 pub(crate) fn must_wait(error: &RangeError) -> bool {
-    matches!(error, RangeError::Store(ReadError::WouldBlock | ReadError::Damaged { .. }))
+    matches!(error, RangeError::Store(ReadError::WouldBlock | ReadError::Corrupt { .. }))
 }
