@@ -10,7 +10,7 @@
 //! | module | decides | carried out in |
 //! |---|---|---|
 //! | [`leadership`] | who leads, after a failure or by a handover | `consensus/src/elections` |
-//! | [`lifecycle`] | whether a member may start and vote, and under which id | `consensus/src/member/lifecycle` |
+//! | [`lifecycle`] | whether a member may start and vote, and under which id | `consensus/src/member/start`, `consensus/src/member/admission` |
 //! | [`membership`] | who joins, votes, is replaced or removed | `consensus/src/membership` |
 //! | [`witness`] | when a leader holds the witness | `consensus/src/membership/witness` |
 //! | [`catch_up`] | how far a member is with its snapshot, and when it will be done | `consensus/src/snapshots` |
