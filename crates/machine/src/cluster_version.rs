@@ -6,7 +6,7 @@
 //! | cluster version | first release | adds |
 //! |---|---|---|
 //! | 0 | 0.1.0 | everything up to the command DOWNGRADE |
-//! | 1 | 0.2.0 | the commands RAISE_CLUSTER_VERSION and AUTH, the cluster version in the metadata, users and roles, transactions nested deeper than 48 |
+//! | 1 | 0.2.0 | the commands RAISE_CLUSTER_VERSION and AUTH, the cluster version in the metadata, users and roles |
 //! | 2 | 0.3.0 | the commands MEMBER_OBSERVE and QUOTA |
 //! | 3 | 0.4.0 | a witness in the Raft configuration |
 //! | 4 | 0.5.0 | privileges of roles |
@@ -23,8 +23,6 @@ use bytes::Bytes;
 use kvorum_auth::AuthState;
 use kvorum_proto::entry::auth_change::Change;
 use kvorum_proto::entry::{AuthChange, CommandKind};
-use kvorum_proto::wire::TxnRequest;
-use kvorum_proto::wire::request_op::Request;
 use prost::Message;
 
 /// The newest cluster version that this release supports.
@@ -97,29 +95,4 @@ pub fn of_auth_state(auth_state: &AuthState) -> u32 {
     } else {
         of_command(CommandKind::Auth)
     }
-}
-
-/// The deepest nesting of transactions that version 0.1.0 can decode, with some margin.
-const NESTING_MAX_AT_0: usize = 48;
-
-/// The cluster version that first supports a transaction.
-pub fn of_txn(request: &TxnRequest) -> u32 {
-    u32::from(nesting(request) > NESTING_MAX_AT_0)
-}
-
-/// Number of transactions nested in one another, the outermost included.
-pub fn nesting(request: &TxnRequest) -> usize {
-    let mut open = vec![request.success.iter().chain(&request.failure)];
-    let mut deepest = 1;
-    while let Some(operations) = open.last_mut() {
-        match operations.next().map(|operation| &operation.request) {
-            Some(Some(Request::RequestTxn(nested))) => {
-                open.push(nested.success.iter().chain(&nested.failure));
-                deepest = deepest.max(open.len());
-            }
-            Some(_) => {}
-            None => drop(open.pop()),
-        }
-    }
-    deepest
 }

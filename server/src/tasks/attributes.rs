@@ -87,7 +87,7 @@ pub(crate) async fn declare_observer(member: &CoreMember) {
             let own = members.iter().find(|known| known.id == id);
             let declared = match own {
                 Some(own) if own.is_observer => return,
-                // A voter must not raise the cluster version in vain.
+                // The log would refuse a voter, at each of its starts.
                 Some(own) if !own.is_learner => Err(CommandError::MemberNotLearner.into()),
                 _ => {
                     let request = MemberObserve { member_id: id.0 }.encode_to_vec().into();

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use kvorum_machine::{
     BATCH_FORMAT_VERSION, COMMAND_FORMAT_VERSION, CommandError, FatalError, Payload, Reply,
-    RequestError, cluster_version, validate,
+    RequestError, validate,
 };
 use kvorum_mvcc::Read;
 use kvorum_proto::entry::{Batch, Command, CommandKind, Entry};
@@ -388,21 +388,6 @@ fn a_txn_nested_as_deep_as_the_decoder_lets_through_needs_no_stack() {
     assert!(fixture.txn(&nested(LEVELS_MAX)).is_ok());
     let too_deep = fixture.txn(&nested(LEVELS_MAX + 100)).map(drop);
     assert_eq!(too_deep, Err(CommandError::Malformed));
-}
-
-#[test]
-fn deeper_transactions_than_the_first_version_decodes_need_a_higher_cluster_version() {
-    let nested = |levels| {
-        (1..levels).fold(then(Vec::new()), |inner, _| then(vec![op(Request::RequestTxn(inner))]))
-    };
-    assert_eq!(
-        [1, 48, 49, 128].map(|levels| cluster_version::nesting(&nested(levels))),
-        [1, 48, 49, 128]
-    );
-    assert_eq!(
-        [1, 48, 49, 128].map(|levels| cluster_version::of_txn(&nested(levels))),
-        [0, 0, 1, 1]
-    );
 }
 
 #[test]

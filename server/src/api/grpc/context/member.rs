@@ -245,11 +245,6 @@ impl<'a> PublicState<'a> {
         self.0.downgrade()
     }
 
-    /// The cluster version.
-    pub(crate) fn cluster_version(self) -> u32 {
-        self.0.cluster_version()
-    }
-
     pub(crate) fn revision(self) -> i64 {
         self.0.store().revision()
     }

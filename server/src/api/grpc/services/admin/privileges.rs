@@ -1,43 +1,32 @@
 //! The Privileges service: grants, revokes and lists the privileges of roles.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
-use kvorum_auth::{Change, Privilege};
+use kvorum_auth::Privilege;
 use kvorum_proto::admin::{
     GrantPrivilegeRequest, GrantPrivilegeResponse, ListPrivilegesRequest, ListPrivilegesResponse,
     RevokePrivilegeRequest, RevokePrivilegeResponse, RolePrivileges,
 };
 use kvorum_proto::entry::AuthPrivilege;
-use kvorum_proto::entry::auth_change::Change as EncodedChange;
+use kvorum_proto::entry::auth_change::Change;
 
 use crate::api::errors::CallError;
 use crate::api::grpc::call::Call;
 use crate::api::grpc::services::auth::{change, permitted_auth_state};
 use crate::api::grpc::wire::reply::frame;
 
-// Proposing a change of privileges raises the cluster version, which cannot be undone. So both handlers first try the change on a
-// copy of the auth state: a mistyped role name must not cost the operator the way back to the previous release.
-
 pub(crate) async fn grant(call: Call<'_>) -> Result<Bytes, CallError> {
     let GrantPrivilegeRequest { role, privilege } = call.accept()?;
     let privilege = parse(&privilege)?;
-    let auth_state = permitted_auth_state(&call)?;
-    Arc::unwrap_or_clone(auth_state)
-        .apply(Change::GrantPrivilege { role: role.clone(), privilege })?;
     let grant = AuthPrivilege { role, privilege: privilege.number() };
-    change(&call, EncodedChange::GrantPrivilege(grant)).await?;
+    change(&call, Change::GrantPrivilege(grant)).await?;
     frame(&GrantPrivilegeResponse {})
 }
 
 pub(crate) async fn revoke(call: Call<'_>) -> Result<Bytes, CallError> {
     let RevokePrivilegeRequest { role, privilege } = call.accept()?;
     let privilege = parse(&privilege)?;
-    let auth_state = permitted_auth_state(&call)?;
-    Arc::unwrap_or_clone(auth_state)
-        .apply(Change::RevokePrivilege { role: role.clone(), privilege })?;
     let revoke = AuthPrivilege { role, privilege: privilege.number() };
-    change(&call, EncodedChange::RevokePrivilege(revoke)).await?;
+    change(&call, Change::RevokePrivilege(revoke)).await?;
     frame(&RevokePrivilegeResponse {})
 }
 

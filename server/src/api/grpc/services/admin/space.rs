@@ -138,10 +138,6 @@ pub(crate) async fn set_quota(call: Call<'_>) -> Result<Bytes, CallError> {
 
 pub(crate) async fn delete_quota(call: Call<'_>) -> Result<Bytes, CallError> {
     let DeleteQuotaRequest { prefix } = call.accept()?;
-    // Proposing a quota command raises the cluster version, which a delete of a nonexistent quota must not do.
-    if call.context.member.quotas(&call.permit).is_empty() {
-        return Err(CallError::QuotaNotFound);
-    }
     change_quota(&call, Change::Delete(prefix)).await?;
     frame(&DeleteQuotaResponse {})
 }

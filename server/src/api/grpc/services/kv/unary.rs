@@ -4,9 +4,9 @@ use std::convert::identity;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use kvorum_machine::{AlarmKind, Reply, cluster_version, range, txn, validate};
+use kvorum_machine::{AlarmKind, Reply, range, txn, validate};
 use kvorum_mvcc::View;
-use kvorum_proto::entry::{CommandKind, RaiseClusterVersion};
+use kvorum_proto::entry::CommandKind;
 use kvorum_proto::errors::EtcdError;
 use kvorum_proto::wire::{
     CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, RangeResponse, TxnRequest,
@@ -137,14 +137,6 @@ pub(crate) async fn txn(call: Call<'_>) -> Result<Answered, CallError> {
         if !txn::has_put(&request) {
             admit_nested_puts(context).await?;
         }
-    }
-    // Older members would apply some transactions differently, so the cluster version is raised first.
-    let version = cluster_version::of_txn(&request);
-    if version > context.reader().cluster_version() {
-        let raise =
-            RaiseClusterVersion { cluster_version: version, ..RaiseClusterVersion::default() }
-                .encode_to_vec();
-        context.propose(&call.permit, None, CommandKind::RaiseClusterVersion, raise.into()).await?;
     }
     let bytes = reads::bytes_beside_writes(context.member.store(&call.permit), &request);
     admit_response(call.account(), bytes).await?;
