@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use age::{Encryptor, pq, x25519};
-use kvorum_types::decode_text;
+use kvorum_types::decode_commented_text;
 use sha2::{Digest, Sha256};
 
 use crate::error::Error;
@@ -85,8 +85,7 @@ impl Identities {
             Error::Setting(format!("cannot use the identity file {}: {what}", path.display()))
         };
         let bytes = std::fs::read(path).map_err(|error| refuse(error.to_string()))?;
-        let text = decode_text(&bytes).map_err(|error| refuse(error.to_string()))?;
-        Identities::parse(&text).map_err(refuse)
+        Identities::parse(&decode_commented_text(&bytes)).map_err(refuse)
     }
 
     /// True if these keys can read what is encrypted to the recipients.
@@ -125,6 +124,8 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, format!("\u{feff}# created\r\n{key} \r\n\r\n{key}")).unwrap();
         assert_eq!(Identities::read(file.path()).unwrap().keys.len(), 2);
+        std::fs::write(&file, [b"# Schl\xfcssel\n", key.as_bytes()].concat()).unwrap();
+        assert_eq!(Identities::read(file.path()).unwrap().keys.len(), 1, "a comment in Latin-1");
         assert_eq!(
             Identities::parse(&format!("#\n{key}X")).err().unwrap(),
             "line 2 is no AGE-SECRET-KEY-..."

@@ -22,6 +22,6 @@ pub use position::{Position, REVISION_BYTES, Revision};
 pub use range::{KeyRange, RangeEnd, key_after};
 pub use size::{BadSize, format_size, format_size_with_tenths, parse_size};
 pub use table::format_table;
-pub use text::{BadEncoding, decode_text};
+pub use text::{BadEncoding, decode_commented_text, decode_text};
 pub use url::{Address, Scheme, ServerUrl, UrlError, without_scheme};
 pub use usage::{NamedUsage, Usage, UsageCounter, UsageSummary};

@@ -29,6 +29,12 @@ pub fn decode_text(bytes: &[u8]) -> Result<String, BadEncoding> {
     Ok(text.into_owned())
 }
 
+/// Like [`decode_text`], but invalid bytes become U+FFFD. It is for files whose comments may be in any encoding, and whose
+/// parser refuses that character in a key.
+pub fn decode_commented_text(bytes: &[u8]) -> String {
+    UTF_8.decode(bytes).0.into_owned()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

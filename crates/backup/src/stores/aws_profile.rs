@@ -74,6 +74,11 @@ impl Profile {
     }
 
     fn check(&self, name: &str, purpose: Purpose) -> Result<(), String> {
+        let is_garbled = |value: &String| value.contains(char::REPLACEMENT_CHARACTER);
+        let mut keys = self.0.iter().filter(|(setting, _)| setting.starts_with("aws_"));
+        if let Some((setting, _)) = keys.find(|(_, value)| is_garbled(value)) {
+            return Err(format!("{setting} of the AWS profile {name} is not in UTF-8"));
+        }
         let has_keys =
             self.get("aws_access_key_id").is_some() && self.get("aws_secret_access_key").is_some();
         // Keys in an SSO profile are its exported credentials. Those beside a role only serve to assume it.
@@ -113,7 +118,7 @@ mod tests {
 
     use super::*;
 
-    fn read(name: &str, config: &str, credentials: &str) -> Result<Profile, String> {
+    fn read(name: &str, config: &str, credentials: impl AsRef<[u8]>) -> Result<Profile, String> {
         let home = tempfile::tempdir().unwrap();
         fs::create_dir(home.path().join(".aws")).unwrap();
         fs::write(home.path().join(".aws/config"), config).unwrap();
@@ -133,6 +138,16 @@ mod tests {
         assert_eq!(profile.get("aws_access_key_id"), Some("id"));
         assert_eq!(profile.get("aws_secret_access_key"), Some("a=b"));
         assert_eq!(profile.0.len(), 3);
+    }
+
+    #[test]
+    fn latin_1_is_accepted_in_a_comment_and_refused_in_a_key() {
+        let start: &[u8] =
+            b"# Schl\xfcssel\n[kv]\naws_access_key_id = id\naws_secret_access_key = ";
+        let with_key = |key: &[u8]| read("kv", "", [start, key].concat());
+        assert_eq!(with_key(b"key").unwrap().get("aws_secret_access_key"), Some("key"));
+        let error = with_key(b"k\xe4y").err().unwrap();
+        assert_eq!(error, "aws_secret_access_key of the AWS profile kv is not in UTF-8");
     }
 
     #[test]

@@ -82,7 +82,7 @@ impl Inputs {
     fn read_text(&mut self, path: &Path) -> io::Result<String> {
         let content = fs::read(path);
         self.files.push((path.to_owned(), content.as_ref().ok().cloned()));
-        Ok(kvorum_types::decode_text(&content?)?)
+        Ok(kvorum_types::decode_commented_text(&content?))
     }
 }
 

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use kvorum_policy::lifecycle::{MembersWithData, Promise};
-use kvorum_types::{ByteCursor, ClusterId, Incarnation, MemberId, Position, decode_text};
+use kvorum_types::{ByteCursor, ClusterId, Incarnation, MemberId, Position, decode_commented_text};
 use kvorum_wal::Identity;
 use kvorum_witness::WitnessId;
 
@@ -319,10 +319,9 @@ fn unseal(magic: [u8; 8], bytes: &[u8]) -> Option<(u64, Vec<(u64, u64)>)> {
     (is_known && cursor.take_u32().ok()? == checksum).then_some((owner, pairs))
 }
 
-/// The text of a file. A corrupt line becomes U+FFFD, so that the other lines still count.
+/// The text of a file. A corrupt byte becomes U+FFFD, so that the other lines still count.
 fn text(bytes: &[u8]) -> String {
-    let lines = bytes.split_inclusive(|byte| *byte == b'\n');
-    lines.map(|line| decode_text(line).unwrap_or_else(|_| "\u{fffd}\n".to_owned())).collect()
+    decode_commented_text(bytes)
 }
 
 /// The text of a file with one line. None without its newline, because a number that is cut short is still a number.

@@ -9,7 +9,7 @@ use aws_lc_rs::encoding::AsDer;
 use aws_lc_rs::signature::{ParsedPublicKey, RsaPublicKeyComponents};
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
-use kvorum_types::decode_text;
+use kvorum_types::decode_commented_text;
 use serde_json::Value;
 
 use crate::api::auth::signing::{method, parse_public_key};
@@ -82,7 +82,7 @@ enum KeyFault {
 impl KeySet {
     /// Parses the content of a file: a set, or a single key. The result has at least one key.
     pub(super) fn parse(bytes: &[u8]) -> Result<KeySet, JwksError> {
-        let text = decode_text(bytes).map_err(|error| JwksError::Json(error.to_string()))?;
+        let text = decode_commented_text(bytes);
         let document: Value = match text.trim() {
             "" => return Err(JwksError::Empty),
             text if text.starts_with("-----BEGIN") => return Err(JwksError::Pem),
