@@ -9,7 +9,7 @@ use prost::Message;
 use super::reads::Reads;
 use crate::api::audit::Recorder;
 use crate::api::errors::CallError;
-use crate::api::grpc::context::{Context, Permit, Permitted};
+use crate::api::grpc::context::{Context, Permit, PermittedCall};
 use crate::api::grpc::wire::decode::decode;
 use crate::limits::memory::Account;
 use crate::net::caller::Caller;
@@ -36,9 +36,9 @@ impl<'a> Call<'a> {
     }
 
     /// The context with the permit, for handlers that do several things.
-    pub(crate) fn permitted(&self) -> Permitted {
+    pub(crate) fn permitted(&self) -> PermittedCall {
         let account = self.account().clone();
-        Permitted { context: self.context.clone(), permit: self.permit.clone(), account }
+        PermittedCall { context: self.context.clone(), permit: self.permit.clone(), account }
     }
 
     /// Runs the reads of this call.

@@ -33,7 +33,7 @@ use kvorum_proto::errors::EtcdError;
 use tokio::time::timeout;
 use tracing::warn;
 
-use super::shared::Context;
+use super::state::Context;
 use crate::api::errors::CallError;
 
 /// The longest wait for a quorum. It leaves half of etcdctl's default timeout for the request itself.

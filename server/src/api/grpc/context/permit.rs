@@ -10,7 +10,7 @@ use kvorum_consensus::Sender;
 use kvorum_machine::MachineReader;
 use kvorum_proto::errors::EtcdError;
 
-use super::needs::Access;
+use super::access_rules::Access;
 use crate::api::audit::{AuditLog, Audited};
 use crate::api::auth::{Authenticator, Credentials, Identity, Name, Password};
 use crate::api::errors::CallError;

@@ -13,7 +13,7 @@ use tokio::task::spawn_blocking;
 
 use super::meters::Allowance;
 use super::permit::Permit;
-use super::shared::Context;
+use super::state::Context;
 use super::turns::Size;
 use crate::api::errors::CallError;
 use crate::limits::fairness::{Client, Turn};

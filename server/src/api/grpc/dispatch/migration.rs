@@ -11,7 +11,7 @@
 //! the routing is not the fence: the phase is an alarm in the log, and the state machine refuses every write that comes
 //! after it. A refused write has changed nothing, so it is routed again, and its client sees no error.
 //!
-//! The [table](super::table) says which methods go to the etcd, and which are refused meanwhile. `context/relayed.rs` calls the etcd.
+//! The [table](super::table) says which methods go to the etcd, and which are refused meanwhile. `context/upstream_requests.rs` calls the etcd.
 
 use bytes::Bytes;
 use kvorum_proto::errors::EtcdError;

@@ -27,7 +27,7 @@ use super::queue_range::{QueueRange, linearizable_view};
 use super::session::Session;
 use crate::api::audit::Recorder;
 use crate::api::errors::CallError;
-use crate::api::grpc::context::Permitted;
+use crate::api::grpc::context::PermittedCall;
 use crate::api::grpc::context::queue_keys::QueueEntry;
 
 /// Pause between a failed attempt to leave the queue and the next one.
@@ -70,7 +70,7 @@ impl Candidate {
     /// Earlier keys are looked up afterwards, in this member's state, so that applying the transaction needs no
     /// sorting.
     pub(super) async fn enter(
-        client: &Permitted,
+        client: &PermittedCall,
         lease: i64,
         name: &[u8],
         value: Bytes,
@@ -115,7 +115,7 @@ impl Candidate {
     /// this key still existed.
     pub(super) async fn wait_turn(
         &self,
-        client: &Permitted,
+        client: &PermittedCall,
         ended: &mut CallEnded,
     ) -> Result<Option<ResponseHeader>, WaitError> {
         // A member has applied every transaction that it has answered, so its own view is recent enough.
@@ -134,7 +134,7 @@ impl Candidate {
     }
 
     /// True if the key still exists and is the oldest.
-    async fn is_first(&self, client: &Permitted, view: View) -> Result<bool, CallError> {
+    async fn is_first(&self, client: &PermittedCall, view: View) -> Result<bool, CallError> {
         let own = view.state(&self.key, 0).map_err(|error| client.context.read_error(error))?;
         if own.is_none_or(|own| own.create_revision != self.created) {
             return Ok(false);
@@ -143,7 +143,7 @@ impl Candidate {
         before.map(|before| before.is_none())
     }
 
-    async fn wait(&self, client: &Permitted) -> Result<i64, WaitError> {
+    async fn wait(&self, client: &PermittedCall) -> Result<i64, WaitError> {
         let deletes = Filters { no_put: true, no_delete: false };
         loop {
             let view = linearizable_view(client).await?;
@@ -168,7 +168,7 @@ impl Candidate {
     /// Changes the value of the key.
     pub(super) async fn set_value(
         &self,
-        client: &Permitted,
+        client: &PermittedCall,
         value: Bytes,
         audit: &Recorder,
     ) -> Result<(), WaitError> {
@@ -181,7 +181,7 @@ impl Candidate {
     /// Leaves the queue after a failed wait, and returns the client's error: `lost` if the key is gone.
     pub(super) async fn abort(
         &self,
-        client: &Permitted,
+        client: &PermittedCall,
         error: WaitError,
         lost: CallError,
     ) -> CallError {
@@ -194,7 +194,7 @@ impl Candidate {
     }
 
     /// Leaves the queue. Retries until the key is deleted, or gone with its lease.
-    async fn leave(&self, client: &Permitted) {
+    async fn leave(&self, client: &PermittedCall) {
         // As the member, so that the key is deleted even if the user has lost its permission meanwhile.
         let client = &client.as_member();
         if self.session.end(client).await || !self.entry.should_delete() {
@@ -215,7 +215,7 @@ impl Candidate {
 
 /// Deletes a key, if it is still the one created at revision `created`.
 pub(super) async fn delete_if_created_at(
-    client: &Permitted,
+    client: &PermittedCall,
     key: &Bytes,
     created: i64,
 ) -> Result<TxnResponse, CallError> {
@@ -225,7 +225,7 @@ pub(super) async fn delete_if_created_at(
 
 /// Sets a key, if it is still the one created at revision `created`.
 pub(super) async fn put_if_created_at(
-    client: &Permitted,
+    client: &PermittedCall,
     key: &Bytes,
     created: i64,
     value: Bytes,
@@ -253,8 +253,8 @@ impl CallEnded {
 
 /// Runs `work` in its own task. If the call is cancelled, `work` is notified and continues.
 pub(super) async fn run_detached<T: Send + 'static, W>(
-    client: &Permitted,
-    work: impl FnOnce(Permitted, CallEnded) -> W,
+    client: &PermittedCall,
+    work: impl FnOnce(PermittedCall, CallEnded) -> W,
 ) -> Result<T, CallError>
 where
     W: Future<Output = Result<T, CallError>> + Send + 'static,
@@ -271,7 +271,7 @@ where
 
 /// Runs `then` if a key was created at this revision, where 0 means that it does not exist. Otherwise reads `or_read`.
 async fn if_created_at(
-    client: &Permitted,
+    client: &PermittedCall,
     key: &Bytes,
     created: i64,
     then: Request,

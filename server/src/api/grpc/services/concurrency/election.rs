@@ -17,13 +17,13 @@ use super::candidate::{self, CallEnded, Candidate, delete_if_created_at, put_if_
 use super::queue_range::{QueueRange, linearizable_view};
 use super::session::Session;
 use crate::api::errors::CallError;
-use crate::api::grpc::context::{Context, Permitted};
+use crate::api::grpc::context::{Context, PermittedCall};
 
 /// Waits for the leadership, which lasts as long as the lease.
 pub(crate) async fn campaign(call: Call<'_>) -> Result<Bytes, CallError> {
     let CampaignRequest { name, lease, value } = call.accept()?;
     let audit = call.audit.clone();
-    let campaigning = |client: Permitted, mut ended: CallEnded| async move {
+    let campaigning = |client: PermittedCall, mut ended: CallEnded| async move {
         let candidate = Candidate::enter(&client, lease, &name, value.clone(), &audit).await?;
         let waiting = async {
             // The key of an earlier campaign keeps its position, and gets the new value.
@@ -80,7 +80,7 @@ pub(crate) async fn leader(call: Call<'_>) -> Result<Bytes, CallError> {
 
 /// Reads the leader's key, and encodes the response. The value may be large, so the read asks for its memory as a range does.
 pub(super) async fn read_leader(
-    client: &Permitted,
+    client: &PermittedCall,
     view: View,
     key: Bytes,
 ) -> Result<Bytes, CallError> {

@@ -9,7 +9,7 @@ use futures_util::task::AtomicWaker;
 use kvorum_watch::{Create, Filters, Reply};
 
 use crate::api::errors::CallError;
-use crate::api::grpc::context::{Owner, Permit, Permitted, WatchStream};
+use crate::api::grpc::context::{Owner, Permit, PermittedCall, WatchStream};
 
 /// Bytes of changes read from the hub at once.
 const CHUNK_BYTES_MAX: usize = 64 * 1024;
@@ -22,7 +22,7 @@ pub(super) struct KeyWatch {
 }
 
 impl KeyWatch {
-    pub(super) fn open(client: &Permitted) -> Result<KeyWatch, CallError> {
+    pub(super) fn open(client: &PermittedCall) -> Result<KeyWatch, CallError> {
         let woken = Arc::new(AtomicWaker::new());
         let waker = woken.clone();
         let wake = Arc::new(move || waker.wake());

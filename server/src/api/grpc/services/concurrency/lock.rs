@@ -12,13 +12,13 @@ use crate::api::grpc::wire::reply::frame;
 
 use super::candidate::{self, CallEnded, Candidate};
 use crate::api::errors::CallError;
-use crate::api::grpc::context::Permitted;
+use crate::api::grpc::context::PermittedCall;
 
 /// Waits for a lock, which is held as long as the lease.
 pub(crate) async fn lock(call: Call<'_>) -> Result<Bytes, CallError> {
     let LockRequest { name, lease } = call.accept()?;
     let audit = call.audit.clone();
-    let locking = |client: Permitted, mut ended: CallEnded| async move {
+    let locking = |client: PermittedCall, mut ended: CallEnded| async move {
         let candidate = Candidate::enter(&client, lease, &name, Bytes::new(), &audit).await?;
         match candidate.wait_turn(&client, &mut ended).await {
             Ok(header) => Ok(LockResponse { header, key: candidate.key }),

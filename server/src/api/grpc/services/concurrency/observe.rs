@@ -27,7 +27,7 @@ use crate::api::errors::CallError;
 use crate::api::grpc::call::Call;
 use crate::api::grpc::call::end::{CallEnd, call_end};
 use crate::api::grpc::call::reads::{Reads, answer_bytes};
-use crate::api::grpc::context::Permitted;
+use crate::api::grpc::context::PermittedCall;
 use crate::api::grpc::wire::reply::Messages;
 use crate::limits::memory::{COVERED_BYTES, Use};
 
@@ -48,7 +48,7 @@ pub(crate) async fn observe(call: Call<'_>) -> Result<Messages, CallError> {
 
 /// A running call.
 struct Observing {
-    client: Permitted,
+    client: PermittedCall,
     /// Ends the call when its user loses the permission.
     revoked: CallEnd,
     queue: QueueRange,
@@ -137,7 +137,7 @@ enum Step {
     Replies(Vec<Reply>),
 }
 
-async fn look(client: &Permitted, queue: &QueueRange) -> Result<Step, CallError> {
+async fn look(client: &PermittedCall, queue: &QueueRange) -> Result<Step, CallError> {
     let view = linearizable_view(client).await?;
     let revision = view.revision();
     let Some(key) = queue.find_first(client, view.clone()).await? else {
@@ -152,8 +152,12 @@ async fn look(client: &Permitted, queue: &QueueRange) -> Result<Step, CallError>
 }
 
 /// Encodes the response for a put of the leader's key. Each observer gets its own copy of the value, so it waits for that memory first.
-async fn encode_put(client: &Permitted, kv: &KeyValue, revision: i64) -> Result<Bytes, CallError> {
-    let Permitted { context, account, .. } = client;
+async fn encode_put(
+    client: &PermittedCall,
+    kv: &KeyValue,
+    revision: i64,
+) -> Result<Bytes, CallError> {
+    let PermittedCall { context, account, .. } = client;
     let mut charge = account.empty(Use::Reserved);
     if kv.encoded().len() > COVERED_BYTES {
         charge.grow_to(answer_bytes(kv.encoded().len())).await?;
@@ -163,7 +167,7 @@ async fn encode_put(client: &Permitted, kv: &KeyValue, revision: i64) -> Result<
 }
 
 /// Watches the leader's key for changes after `revision`.
-fn follow_leader(client: &Permitted, key: Bytes, revision: i64) -> Result<KeyWatch, CallError> {
+fn follow_leader(client: &PermittedCall, key: Bytes, revision: i64) -> Result<KeyWatch, CallError> {
     let key_watch = KeyWatch::open(client).map_err(CallError::relayed)?;
     key_watch.watch(key, Bytes::new(), revision.saturating_add(1), Filters::default());
     Ok(key_watch)

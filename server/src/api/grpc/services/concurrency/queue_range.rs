@@ -9,7 +9,7 @@ use kvorum_types::LeaseId;
 
 use crate::api::errors::CallError;
 use crate::api::grpc::call::reads;
-use crate::api::grpc::context::Permitted;
+use crate::api::grpc::context::PermittedCall;
 use crate::limits::memory::Use;
 
 /// Separator between the name and the lease id in a key.
@@ -62,7 +62,7 @@ impl QueueRange {
     /// Finds the oldest key.
     pub(super) async fn find_first(
         &self,
-        client: &Permitted,
+        client: &PermittedCall,
         view: View,
     ) -> Result<Option<Bytes>, CallError> {
         let first = find_one(client, view, self.created_first()).await?;
@@ -72,7 +72,7 @@ impl QueueRange {
     /// Finds the newest key that was created before `revision`.
     pub(super) async fn find_last_before(
         &self,
-        client: &Permitted,
+        client: &PermittedCall,
         view: View,
         revision: i64,
     ) -> Result<Option<KeyValue>, CallError> {
@@ -81,13 +81,13 @@ impl QueueRange {
 }
 
 /// A view that includes every write acknowledged before the call.
-pub(super) async fn linearizable_view(client: &Permitted) -> Result<View, CallError> {
+pub(super) async fn linearizable_view(client: &PermittedCall) -> Result<View, CallError> {
     client.context.admit_read(false).await.map_err(CallError::relayed)?;
     client.view().map_err(CallError::relayed)
 }
 
 async fn find_one(
-    client: &Permitted,
+    client: &PermittedCall,
     view: View,
     request: RangeRequest,
 ) -> Result<Option<KeyValue>, CallError> {

@@ -11,7 +11,7 @@ use prost::Message;
 use tokio::time::sleep;
 
 use crate::api::errors::CallError;
-use crate::api::grpc::context::Permitted;
+use crate::api::grpc::context::PermittedCall;
 use crate::api::grpc::services::lease::grant_any;
 
 /// TTL in seconds of a lease created by the server.
@@ -33,7 +33,7 @@ pub(super) struct Session {
 
 impl Session {
     /// Uses the client's lease, which may have expired, or creates one if the client names none.
-    pub(super) async fn begin(client: &Permitted, lease: i64) -> Result<Session, CallError> {
+    pub(super) async fn begin(client: &PermittedCall, lease: i64) -> Result<Session, CallError> {
         if lease != 0 {
             return Ok(Session { lease: LeaseId(lease), is_ours: false });
         }
@@ -45,7 +45,7 @@ impl Session {
     /// Runs `work`, and keeps a lease created by the server alive meanwhile. A client keeps its own lease alive.
     pub(super) async fn alive_while<T>(
         self,
-        client: &Permitted,
+        client: &PermittedCall,
         work: impl Future<Output = T>,
     ) -> T {
         tokio::select! {
@@ -55,7 +55,7 @@ impl Session {
         }
     }
 
-    async fn keep_alive<T>(self, client: &Permitted) -> T {
+    async fn keep_alive<T>(self, client: &PermittedCall) -> T {
         if !self.is_ours {
             return pending().await;
         }
@@ -73,7 +73,7 @@ impl Session {
 
     /// Revokes a lease created by the server, which also deletes its key. Returns false for a client's lease, which is
     /// kept.
-    pub(super) async fn end(self, client: &Permitted) -> bool {
+    pub(super) async fn end(self, client: &PermittedCall) -> bool {
         if self.is_ours {
             let request = LeaseRevokeRequest { id: self.lease.0 }.encode_to_vec();
             // If this fails, the lease expires by itself.

@@ -10,7 +10,7 @@ use prost::Message;
 
 use crate::api::errors::CallError;
 use crate::api::grpc::call::Call;
-use crate::api::grpc::context::Permitted;
+use crate::api::grpc::context::PermittedCall;
 use crate::api::grpc::wire::reply::frame;
 use crate::limits::alerts::Limit;
 use crate::limits::leases;
@@ -22,7 +22,7 @@ const CHOICES_MAX: usize = 4;
 pub(crate) async fn grant(call: Call<'_>) -> Result<Bytes, CallError> {
     let request: LeaseGrantRequest = call.accept()?;
     let client = &call.permitted();
-    let Permitted { context, permit, account } = client;
+    let PermittedCall { context, permit, account } = client;
     let write = |request| async move {
         let turn_of = Some(account.client());
         Ok(context.propose(permit, turn_of, CommandKind::LeaseGrant, request).await?.reply)
@@ -45,7 +45,7 @@ pub(crate) async fn grant(call: Call<'_>) -> Result<Bytes, CallError> {
 
 /// Grants a lease with a random free id. `write` executes the encoded grant.
 pub(crate) async fn grant_any<F: Future<Output = Result<Reply, CallError>>>(
-    client: &Permitted,
+    client: &PermittedCall,
     ttl: i64,
     write: &impl Fn(Bytes) -> F,
 ) -> Result<LeaseGrantResponse, CallError> {
@@ -60,7 +60,7 @@ pub(crate) async fn grant_any<F: Future<Output = Result<Reply, CallError>>>(
 }
 
 async fn grant_as<F: Future<Output = Result<Reply, CallError>>>(
-    client: &Permitted,
+    client: &PermittedCall,
     id: i64,
     ttl: i64,
     write: &impl Fn(Bytes) -> F,
@@ -80,7 +80,7 @@ async fn grant_as<F: Future<Output = Result<Reply, CallError>>>(
 }
 
 /// Fails if the user has as many leases as it may have.
-fn check_limit(client: &Permitted) -> Result<(), CallError> {
+fn check_limit(client: &PermittedCall) -> Result<(), CallError> {
     let Some((user, auth_state)) = client.permit.user() else { return Ok(()) };
     let count = client.context.member.lease_count_of(&client.permit, &user);
     match leases::limit_of(&client.context.config, &auth_state, &user) {

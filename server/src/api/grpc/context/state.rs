@@ -23,11 +23,11 @@ use tokio::sync::watch;
 use tokio::task::{JoinError, spawn_blocking};
 use tracing::error;
 
-use super::member::{GuardedMember, PublicState};
+use super::guarded_hub::GuardedHub;
+use super::guarded_member::{GuardedMember, PublicState};
 use super::permit::Permit;
 use super::queue_keys::QueueKeys;
 use super::turns::Turns;
-use super::watches::GuardedHub;
 use crate::api::auth::Authenticator;
 use crate::api::components::{Components, Maintenance, Resources, Telemetry};
 use crate::api::errors::CallError;

@@ -12,7 +12,7 @@ use kvorum_proto::errors::EtcdError;
 use kvorum_types::LeaseId;
 
 use super::permit::Permit;
-use super::shared::Context;
+use super::state::Context;
 use crate::api::components::Telemetry;
 use crate::api::errors::CallError;
 use crate::limits::alerts::Limit;

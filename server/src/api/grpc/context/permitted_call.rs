@@ -11,21 +11,21 @@ use kvorum_proto::entry::CommandKind;
 use kvorum_proto::errors::EtcdError;
 
 use super::permit::Permit;
-use super::relayed::ROUTINGS_MAX;
-use super::shared::Context;
+use super::state::Context;
+use super::upstream_requests::ROUTINGS_MAX;
 use crate::api::errors::CallError;
 use crate::limits::memory::Account;
 
 /// The context of one permitted request.
 #[derive(Clone)]
-pub(crate) struct Permitted {
+pub(crate) struct PermittedCall {
     pub(crate) context: Arc<Context>,
     pub(crate) permit: Permit,
     /// The account of the request's connection.
     pub(crate) account: Account,
 }
 
-impl Permitted {
+impl PermittedCall {
     /// A view of the newest keys applied here.
     pub(crate) fn view(&self) -> Result<View, CallError> {
         self.context.view(&self.permit)
@@ -43,7 +43,7 @@ impl Permitted {
         &self,
         check: impl Fn(KeyAccess<'_>) -> Result<(), AuthError>,
     ) -> CallError {
-        let Permitted { context, permit, .. } = self;
+        let PermittedCall { context, permit, .. } = self;
         let mut changes = context.auth_state_changed.clone();
         let mut replayed_version = context.reader().auth().state().version();
         loop {
@@ -73,7 +73,7 @@ impl Permitted {
         kind: CommandKind,
         request: Bytes,
     ) -> Result<Reply, CallError> {
-        let Permitted { context, permit, account } = self;
+        let PermittedCall { context, permit, account } = self;
         let _turn = context.turns.write(account.client(), request.len()).await?;
         for _ in 0..ROUTINGS_MAX {
             if context.relay.is_armed()
@@ -101,7 +101,7 @@ impl Permitted {
 
     /// Returns the context for the member's own part in the request: to clean up after it, also when its user may do nothing
     /// any more, or to prepare what it needs.
-    pub(crate) fn as_member(&self) -> Permitted {
-        Permitted { permit: self.permit.of_member(), ..self.clone() }
+    pub(crate) fn as_member(&self) -> PermittedCall {
+        PermittedCall { permit: self.permit.of_member(), ..self.clone() }
     }
 }

@@ -20,10 +20,10 @@ use kvorum_proto::api::v3lockpb::LockRequest;
 use kvorum_proto::errors::EtcdError;
 use tokio::time::timeout;
 
-use super::needs::{Access, Keys};
+use super::access_rules::{Access, Keys};
 use super::permit::{Origin, Permit, Requester};
-use super::relayed::{Failure, Forward};
-use super::shared::Context;
+use super::state::Context;
+use super::upstream_requests::{Failure, Forward};
 use crate::api::auth::Identity;
 use crate::api::errors::CallError;
 use crate::api::grpc::wire::decode::decode;

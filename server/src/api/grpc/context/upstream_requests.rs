@@ -6,9 +6,9 @@
 //! | reads of keys | wait for the etcd's revision, and are answered here; with authentication they go to the etcd |
 //! | locks, elections | wait here, and their writes go to the etcd: so a waiting call survives a take-over |
 //! | changes of quotas, sums of keys and leases | are refused |
-//! | watches, members, maintenance | are answered here, with the etcd's permission (`authorize.rs`) |
+//! | watches, members, maintenance | are answered here, with the etcd's permission (`upstream_check.rs`) |
 //!
-//! `dispatch/migration.rs` routes the requests of clients, and `permitted.rs` the writes of locks and elections.
+//! `dispatch/migration.rs` routes the requests of clients, and `permitted_call.rs` the writes of locks and elections.
 //!
 //! A write is sent again only if it was certainly not applied: it found no connection, or the etcd was fenced.
 
@@ -29,9 +29,9 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tonic::Code;
 use tracing::warn;
 
-use super::needs::{Access, Keys};
+use super::access_rules::{Access, Keys};
 use super::permit::{Origin, Permit};
-use super::shared::Context;
+use super::state::Context;
 use crate::api::errors::CallError;
 use crate::api::grpc::wire::decode::decode;
 use crate::migration::relay::{

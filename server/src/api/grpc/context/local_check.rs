@@ -4,7 +4,7 @@ use bytes::Bytes;
 use kvorum_auth::{AuthError, KeyAccess};
 
 use super::permit::{Checker, Permit, Requester};
-use super::shared::Context;
+use super::state::Context;
 use crate::api::auth::{Identity, Password};
 use crate::api::errors::CallError;
 
