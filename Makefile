@@ -74,65 +74,65 @@ deny: ## Advisories, licences and sources of all dependencies (needs cargo-deny)
 .PHONY: compat hash-lists auth-matrix etcd-versions migrations take-overs kubernetes helm helm-lint kubeadm envtest envtest-times clean-peers
 
 compat: ## Runs etcdctl, kvorumctl and foreign clients against kvorum and a real etcd (ETCD=3.5.1 for an older one).
-	tests/compat/run
+	tests/etcd/compat/run
 
 hash-lists: ## Plays N seeded lists of commands to kvorum and a real etcd and compares their HashKV (N=1000).
 	$(TEST_PROGRAMS)
-	tests/compat/fetch-etcd
-	tests/compat/hash-lists $(N)
+	tests/etcd/compat/fetch-etcd
+	tests/etcd/compat/hash-lists $(N)
 
 auth-matrix: N = 6000
 auth-matrix: ## Sends N random requests as random users to kvorum and a real etcd, and compares the answers (N=6000).
 	$(TEST_PROGRAMS)
-	tests/compat/fetch-etcd
-	tests/compat/auth-matrix $(N)
+	tests/etcd/compat/fetch-etcd
+	tests/etcd/compat/auth-matrix $(N)
 
 etcd-versions: ## Imports clusters with a history from etcd 3.4, 3.5 and 3.7, and restores kvorum's backups with each.
 	$(TEST_PROGRAMS)
 	for version in 3.4 3.5.1 3.7.4; do \
-		ETCD=$$version tests/compat/import-histories && ETCD=$$version tests/compat/restores || exit; \
+		ETCD=$$version tests/etcd/compat/import-histories && ETCD=$$version tests/etcd/compat/restores || exit; \
 	done
 
 migrations: N = 200
 migrations: ## Moves N seeded histories from etcd to kvorum and back, and compares all there is (N=200).
 	$(TEST_PROGRAMS)
-	tests/compat/fetch-etcd
-	tests/compat/migrations $(N)
+	tests/etcd/compat/fetch-etcd
+	tests/etcd/compat/migrations $(N)
 
 take-overs: N = 10
 take-overs: ## Moves a running etcd to kvorum and back N times, while clients write to both (N=10).
 	$(TEST_PROGRAMS)
-	tests/compat/fetch-etcd
-	tests/compat/take-overs $(N)
+	tests/etcd/compat/fetch-etcd
+	tests/etcd/compat/take-overs $(N)
 
 kubernetes: ## Runs the API server's storage tests on kvorum, and moves a real control plane to it and back (needs Go and micromamba).
 	$(TEST_PROGRAMS)
-	tests/kubernetes/run
-	tests/kubernetes/moves
-	tests/kubernetes/quota
-	tests/kubernetes/recovery
-	tests/kubernetes/witness
-	tests/kubernetes/service-accounts
+	tests/deployment/kubernetes/run
+	tests/deployment/kubernetes/moves
+	tests/deployment/kubernetes/quota
+	tests/deployment/kubernetes/recovery
+	tests/deployment/kubernetes/witness
+	tests/deployment/kubernetes/service-accounts
 
 helm: helm-lint ## Puts the Helm chart through its life on real kubelets, as root.
 	$(TEST_PROGRAMS)
-	tests/kubernetes/helm $(ARGS)
+	tests/deployment/kubernetes/helm $(ARGS)
 
 helm-lint: ## Lints and renders the Helm chart with Helm 3 and 4 (needs micromamba).
-	tests/chart/run
+	tests/deployment/chart/run
 
 kubeadm: ## Types the steps for kubeadm in docs/operate/kubernetes.md, with a real kubelet, as root (needs micromamba).
 	$(TEST_PROGRAMS)
-	tests/kubernetes/kubeadm $(ARGS)
+	tests/deployment/kubernetes/kubeadm $(ARGS)
 
 envtest: ## Runs a controller under controller-runtime's envtest, with kvorum as its etcd (needs Go and micromamba).
 	$(TEST_PROGRAMS)
-	tests/envtest/run
+	tests/deployment/envtest/run
 
 envtest-times: N = 11
 envtest-times: ## Measures N starts of envtest on kvorum and on etcd (N=11).
 	$(CARGO) build --release
-	KVORUM_DIR=target/release tests/envtest/run $(N)
+	KVORUM_DIR=target/release tests/deployment/envtest/run $(N)
 
 clean-peers: ## Removes the programs that tests and benchmarks have fetched.
 	rm -rf .peers
@@ -143,43 +143,43 @@ clean-peers: ## Removes the programs that tests and benchmarks have fetched.
 
 transcripts: ## Types the commands of the README and of the tour, and compares their output with the pages.
 	$(TEST_PROGRAMS)
-	$(ISOLATE) tests/transcripts/run
+	$(ISOLATE) tests/operator/transcripts/run
 
 operations: ## Types the commands of docs/operate/operations.md, without and with users and TLS, with a real etcd for the migrations.
 	$(TEST_PROGRAMS)
-	etcd=$$(tests/compat/fetch-etcd) && PATH="$$etcd:$$PATH" $(ISOLATE) tests/operations/run
-	etcd=$$(tests/compat/fetch-etcd) && PATH="$$etcd:$$PATH" SCHEME=https $(ISOLATE) tests/operations/run
+	etcd=$$(tests/etcd/compat/fetch-etcd) && PATH="$$etcd:$$PATH" $(ISOLATE) tests/operator/operations/run
+	etcd=$$(tests/etcd/compat/fetch-etcd) && PATH="$$etcd:$$PATH" SCHEME=https $(ISOLATE) tests/operator/operations/run
 
 s3: ## Backs up to SeaweedFS, through a proxy with faults, and to Azurite, and restores (fetches both if they are missing).
 	$(TEST_PROGRAMS)
-	weed=$$(tests/backups/fetch-seaweedfs) && azurite=$$(tests/backups/fetch-azurite) && \
-		PATH="$$PATH:$$weed:$$azurite" $(ISOLATE) tests/backups/run
+	weed=$$(tests/operator/backups/fetch-seaweedfs) && azurite=$$(tests/operator/backups/fetch-azurite) && \
+		PATH="$$PATH:$$weed:$$azurite" $(ISOLATE) tests/operator/backups/run
 
 stores: ## Runs `kvorum location check`, a failover and a restore on SeaweedFS, Azurite, MinIO and Ceph (needs micromamba and apt-get).
 	$(TEST_PROGRAMS)
-	weed=$$(tests/backups/fetch-seaweedfs) && azurite=$$(tests/backups/fetch-azurite) && \
-		minio=$$(tests/backups/fetch-minio) && ceph=$$(tests/backups/fetch-ceph) && \
-		PATH="$$minio:$$ceph:$$PATH:$$weed:$$azurite" $(ISOLATE) tests/backups/stores $(ARGS)
+	weed=$$(tests/operator/backups/fetch-seaweedfs) && azurite=$$(tests/operator/backups/fetch-azurite) && \
+		minio=$$(tests/operator/backups/fetch-minio) && ceph=$$(tests/operator/backups/fetch-ceph) && \
+		PATH="$$minio:$$ceph:$$PATH:$$weed:$$azurite" $(ISOLATE) tests/operator/backups/stores $(ARGS)
 
 witness: N = 7
 witness: ## Kills, cuts and wipes members with a witness in SeaweedFS N times, up to 100 a cluster, under Go's client (N=7).
 	$(TEST_PROGRAMS)
-	GOWORK=off go mod download -C tests/compat/go-client
-	weed=$$(tests/backups/fetch-seaweedfs) && azurite=$$(tests/backups/fetch-azurite) && \
+	GOWORK=off go mod download -C tests/etcd/compat/go-client
+	weed=$$(tests/operator/backups/fetch-seaweedfs) && azurite=$$(tests/operator/backups/fetch-azurite) && \
 		for left in $$(seq $(N) -100 1); do \
-			PATH="$$PATH:$$weed:$$azurite" $(ISOLATE) tests/witness/run --rounds $$((left < 100 ? left : 100)) || exit; \
+			PATH="$$PATH:$$weed:$$azurite" $(ISOLATE) tests/operator/witness/run --rounds $$((left < 100 ? left : 100)) || exit; \
 		done
 
 spire: ## Runs members and clients on SPIRE's certificates and JWTs, through renewals and a new CA (needs spire-server and spire-agent).
 	$(TEST_PROGRAMS)
-	etcd=$$(tests/compat/fetch-etcd) && ETCD_DIR="$$etcd" $(ISOLATE) tests/identities/spire
+	etcd=$$(tests/etcd/compat/fetch-etcd) && ETCD_DIR="$$etcd" $(ISOLATE) tests/deployment/identities/spire
 
 upgrade: ## Replaces the members of a cluster of each released version one by one by today's, and back, under load.
-	tests/upgrade/run
+	tests/operator/upgrade/run
 
 console: ## Clicks through the console in a real browser (fetches Debian's Chromium if there is none).
 	$(TEST_PROGRAMS)
-	browser=$$(tests/console/fetch-browser) && PATH="$$PATH:$$browser" $(ISOLATE) tests/console/run
+	browser=$$(tests/operator/console/fetch-browser) && PATH="$$PATH:$$browser" $(ISOLATE) tests/operator/console/run
 
 ##@ Long tests with faults
 
@@ -191,7 +191,7 @@ proof: ## Runs seeds, scripts, kills, losses of power, wipes, robustness and upg
 robustness: N =
 robustness: ## Runs etcd's robustness suite N times (N=8 SEED=1 JOBS=1; SHAPE=five FAULT=partition; ETCD=3.7.4; ARGS=-self-test).
 	$(if $(KVORUM_DIR)$(ETCD),,$(TEST_PROGRAMS))
-	$(strip tests/robustness/run $(N:%=-runs %) $(SEED:%=-seed %) $(JOBS:%=-jobs %) $(SHAPE:%=-shape %) $(FAULT:%=-fault %) \
+	$(strip tests/etcd/robustness/run $(N:%=-runs %) $(SEED:%=-seed %) $(JOBS:%=-jobs %) $(SHAPE:%=-shape %) $(FAULT:%=-fault %) \
 		$(if $(ETCD),-etcd) $(KVORUM_DIR:%=-programs %) $(KVORUM_RELEASED:%=-release %) $(ARGS))
 
 simulation: N = 100
@@ -225,8 +225,8 @@ outside: ## Checks every response that clients get from real processes, through 
 	$(CARGO) build --release
 	KVORUM_TEST_OUTSIDE_ROUNDS=$(N) $(CARGO) test --release -p kvorum-tests --test scenarios -- outside:: --nocapture --test-threads 1
 
-planted: ## Brings the fault of tests/simulation/patches/P.patch back, and looks for a seed that finds it (P=stale-read).
-	tests/simulation/planted $(P)
+planted: ## Brings the fault of tests/faults/simulation/patches/P.patch back, and looks for a seed that finds it (P=stale-read).
+	tests/faults/simulation/planted $(P)
 
 watch-faults: N = 20
 watch-faults: ## Watches through kills, leader changes, compactions and snapshots, N rounds of each (N=20).
@@ -242,7 +242,7 @@ readers: ## A million steps of readers, a writer and a compaction at once, again
 
 fuzz: N = 60
 fuzz: ## Runs every fuzz target under libFuzzer for N seconds each (N=60; needs cargo-fuzz and a nightly toolchain).
-	tests/fuzz/run $(N)
+	tests/faults/fuzz/run $(N)
 
 ##@ Measurements
 
@@ -252,15 +252,15 @@ fuzz: ## Runs every fuzz target under libFuzzer for N seconds each (N=60; needs 
 define bench
 $(if $(filter peer,$(1)),,$(CARGO) build --release)
 $(if $(filter migration,$(1)),$(CARGO) build --release -p kvorum-etcd-data --example write_sample)
-$(strip tests/bench/$(1) $(2))
+$(strip tests/speed/bench/$(1) $(2))
 endef
 
-BENCHMARKS = $(sort $(notdir $(filter-out %.py %/__pycache__,$(wildcard tests/bench/*))))
+BENCHMARKS = $(sort $(notdir $(filter-out %.py %/__pycache__,$(wildcard tests/speed/bench/*))))
 
-bench: ## Runs a benchmark of tests/bench (B=soak ARGS='--minutes 60'); without B, lists them.
+bench: ## Runs a benchmark of tests/speed/bench (B=soak ARGS='--minutes 60'); without B, lists them.
 ifeq ($(B),)
 	@echo "make bench B=NAME [ARGS='...']"
-	@for name in $(BENCHMARKS); do printf '  %-13s' $$name; sed -n '2{s/"""//g;p;}' tests/bench/$$name; done
+	@for name in $(BENCHMARKS); do printf '  %-13s' $$name; sed -n '2{s/"""//g;p;}' tests/speed/bench/$$name; done
 else
 	$(if $(filter $(B),$(BENCHMARKS)),,$(error there is no benchmark $(B): `make bench` lists them))
 	$(call bench,$(B),$(ARGS))
@@ -281,14 +281,14 @@ deb: ## Builds a Debian package into target/packages.
 
 host-test: ## Replaces Debian's etcd by the package on hosts with a real systemd, with reboots, as root (ARGS='cluster --hold').
 	$(if $(KVORUM_DIR),,$(TEST_PROGRAMS))
-	tests/host/run $(ARGS)
+	tests/deployment/host/run $(ARGS)
 
 image: ## Builds an OCI image into target/packages (IMAGE=registry.example.org/etcd:3.7.4).
 	IMAGE=$(IMAGE) packaging/release image
 
 image-test: ARCHIVE = $(shell ls -t target/packages/kvorum-*-image-$$(dpkg --print-architecture).tar | head -n 1)
 image-test: ## Runs the image of `make image` and compose.yaml with podman, as root (ARCHIVE=FILE for another one).
-	tests/kubernetes/image $(or $(ARCHIVE),$(error there is no image: run `make image`, or set ARCHIVE)) $(ARGS)
+	tests/deployment/kubernetes/image $(or $(ARCHIVE),$(error there is no image: run `make image`, or set ARCHIVE)) $(ARGS)
 
 release: ## Builds tarballs, Debian packages and images for amd64 and arm64, the chart, an SBOM and checksums (SIGN=cosign.key).
 	IMAGE=$(IMAGE) packaging/release all
@@ -304,7 +304,7 @@ packaging-test: ## Tests the scripts that build packages, with programs that sta
 	packaging/test
 
 publish-test: ## Publishes such packages to a registry on loopback, and verifies them as the docs say (needs micromamba).
-	.ci/fetch-tool cosign && .ci/fetch-tool skopeo && tests/kubernetes/fetch-helm && packaging/fetch-registry
+	.ci/fetch-tool cosign && .ci/fetch-tool skopeo && tests/deployment/kubernetes/fetch-helm && packaging/fetch-registry
 	.ci/isolate packaging/test-publish
 
 # Other names for `make bench B=...`, which `make help` does not list.

@@ -1,6 +1,6 @@
 //! Answers every request with a greeting once the request has ended. Prints its address, and serves until it is killed.
 //!
-//! `tests/compat/h2spec` runs against this. A member would not do: it answers an unknown path at once, and h2spec takes
+//! `tests/etcd/compat/h2spec` runs against this. A member would not do: it answers an unknown path at once, and h2spec takes
 //! for granted that a request is still open when its next frame arrives.
 
 use std::convert::Infallible;

@@ -55,7 +55,7 @@ pub fn of(version: &str) -> &'static [Hole] {
     if version == "3.5.1" { &HOLES_OF_3_5_1 } else { &[] }
 }
 
-/// True for a difference that kvorum means, and that `tests/compat/differences.md` has:
+/// True for a difference that kvorum means, and that `tests/etcd/compat/differences.md` has:
 ///
 /// - It tells everybody that authentication is on, also with an invalid token.
 /// - It answers only users, also a transaction that names no key.

@@ -258,7 +258,7 @@ const PACKAGES: &[Package] = &[
         layers: &[RUNTIME, PROTOBUF, TESTING, PROTOBUF_GENERATOR, &["rustix"]],
     },
     Package {
-        folder: "tests/fuzz",
+        folder: "tests/faults/fuzz",
         workspace: &[
             "consensus",
             "disk",
@@ -283,12 +283,12 @@ const PACKAGES: &[Package] = &[
         ],
     },
     Package {
-        folder: "tests/checkers",
+        folder: "tests/faults/checkers",
         workspace: &["proto", "types"],
         layers: &[CORE, &["prost"]],
     },
     Package {
-        folder: "tests/simulation",
+        folder: "tests/faults/simulation",
         workspace: &[
             "backup",
             "catalog",
@@ -315,7 +315,8 @@ const PACKAGES: &[Package] = &[
 const EMPTY_NAMES: [&str; 4] = ["common", "core", "helpers", "utils"];
 
 /// Packages outside the workspace, which its build must leave out.
-const OUTSIDE_THE_WORKSPACE: [&str; 2] = ["tests/compat/etcd-client", "tests/fuzz/cargo-fuzz"];
+const OUTSIDE_THE_WORKSPACE: [&str; 2] =
+    ["tests/etcd/compat/etcd-client", "tests/faults/fuzz/cargo-fuzz"];
 
 /// Packages that replace one of the registry. They have its name and version, and no dependencies.
 const REPLACEMENTS: [&str; 1] = ["crates/base2histogram"];

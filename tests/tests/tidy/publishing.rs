@@ -184,8 +184,8 @@ mod tests {
         let include = |path: &str| format!("const A: &[u8] = include_bytes!(\"{path}\");\n");
         assert_eq!(lines("crates/wal/src/a.rs", &include("../../b")), [1]);
         assert_eq!(lines("crates/wal/build.rs", &include("../b")), [1]);
-        assert_eq!(lines("tests/fuzz/src/targets/a.rs", &include("../../../b")), [1]);
-        assert!(lines("tests/fuzz/src/targets/a.rs", &include("../../b")).is_empty());
+        assert_eq!(lines("tests/faults/fuzz/src/targets/a.rs", &include("../../../b")), [1]);
+        assert!(lines("tests/faults/fuzz/src/targets/a.rs", &include("../../b")).is_empty());
         assert!(lines("crates/wal/src/a.rs", &include("../b")).is_empty());
         assert!(lines("crates/wal/tests/a.rs", &include("../../b")).is_empty());
         let test = format!("#[cfg(test)]\nmod tests {{\n{}}}\n", include("../../b"));

@@ -1,4 +1,4 @@
-//! Data directories with a history of members or users (`tests/compat/histories.py`).
+//! Data directories with a history of members or users (`tests/etcd/compat/histories.py`).
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Reads files that real etcds have written (`tests/compat/write-etcd-data`), whole and corrupt, and reads back what the
+//! Reads files that real etcds have written (`tests/etcd/compat/write-etcd-data`), whole and corrupt, and reads back what the
 //! writer writes.
 
 mod backups;

@@ -296,7 +296,7 @@ fn a_checkpoint_file_is_taken_only_without_a_digest() {
     );
 }
 
-/// Found by `tests/fuzz`: the revision stayed at the highest possible number, and the first write of the new cluster
+/// Found by `tests/faults/fuzz`: the revision stayed at the highest possible number, and the first write of the new cluster
 /// overflowed.
 #[test]
 fn fuzz_a_revision_is_not_raised_beyond_what_a_store_may_have() {

@@ -1,4 +1,4 @@
-//! Tests with invalid blocks and listings that have correct checksums. `tests/fuzz` found the cases named `fuzz_`.
+//! Tests with invalid blocks and listings that have correct checksums. `tests/faults/fuzz` found the cases named `fuzz_`.
 
 use crate::support::{Files, Rig, blocks, contents, small_options};
 use bytes::Bytes;

@@ -1,5 +1,5 @@
 //! A cluster that was restored from a copy, follows the kvorum and takes over from it. It is a kvorum, which speaks etcd's
-//! protocol; `tests/compat/take-overs` does the same with etcds under load.
+//! protocol; `tests/etcd/compat/take-overs` does the same with etcds under load.
 
 use std::path::Path;
 use std::process::{Command, Output};

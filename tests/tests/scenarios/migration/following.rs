@@ -1,5 +1,5 @@
 //! A member that follows a running cluster and takes over from it. The source is a kvorum, which speaks etcd's protocol;
-//! `tests/compat/take-overs` does the same with etcds under load.
+//! `tests/etcd/compat/take-overs` does the same with etcds under load.
 
 use std::fs;
 use std::io::Write;

@@ -237,7 +237,8 @@ async fn assert_converts(release: Release, prepare: impl Fn(&Path)) -> String {
 #[test]
 fn every_release_has_its_data_here_and_a_row_in_the_docs() {
     let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let listed = Command::new(tests.join("upgrade/release")).arg("--list").output().unwrap();
+    let listed =
+        Command::new(tests.join("operator/upgrade/release")).arg("--list").output().unwrap();
     let listed = String::from_utf8(listed.stdout).unwrap();
     let kept: Vec<&str> = OLD_LAYOUT.iter().chain(&SEGMENTS).map(|it| it.commit).collect();
     assert_eq!(listed.lines().collect::<Vec<_>>(), kept);

@@ -1,4 +1,4 @@
-//! Members and clients with certificates made to SPIFFE's specification. `tests/identities/spire` uses a real SPIRE.
+//! Members and clients with certificates made to SPIFFE's specification. `tests/deployment/identities/spire` uses a real SPIRE.
 
 use kvorum_client::{Access, Client, EtcdError, Permission};
 use kvorum_tests::{Process, eventually};

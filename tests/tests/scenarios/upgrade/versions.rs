@@ -18,7 +18,7 @@ pub enum Version {
     New,
 }
 
-/// The two executables, and the folder in which `tests/upgrade/member` finds each member's one.
+/// The two executables, and the folder in which `tests/operator/upgrade/member` finds each member's one.
 pub struct Versions {
     old: PathBuf,
     new: PathBuf,
@@ -28,7 +28,7 @@ pub struct Versions {
 }
 
 impl Versions {
-    /// Takes the paths from the variables that `tests/upgrade/run` sets.
+    /// Takes the paths from the variables that `tests/operator/upgrade/run` sets.
     pub fn new() -> Versions {
         let path = |name| env::var_os(name).map(PathBuf::from).expect("run this by `make upgrade`");
         Versions {

@@ -442,7 +442,7 @@ mod tests {
         assert!(parts.iter().any(|part| part.as_ptr() == long.entry.as_ptr()));
     }
 
-    /// Found by `tests/fuzz`: the size limit of a message used to apply to each entry separately.
+    /// Found by `tests/faults/fuzz`: the size limit of a message used to apply to each entry separately.
     #[test]
     fn fuzz_entries_that_decompress_to_more_than_a_message_are_refused() {
         let half = MESSAGE_BYTES_MAX / 2;

@@ -1,4 +1,4 @@
-//! Backups that a cluster uploads to a folder, and restores from there. `tests/backups/run` does the same with S3.
+//! Backups that a cluster uploads to a folder, and restores from there. `tests/operator/backups/run` does the same with S3.
 
 mod autopilot;
 mod coverage;
