@@ -127,7 +127,7 @@
 //!
 //! | folder | holds |
 //! |---|---|
-//! | `cli` | the executable: serving, `dev`, `snapshot`, `wal`, `etcdutl`; signals and systemd |
+//! | `cli` | the executable: serving, each subcommand with its arguments, `etcdutl`; signals and systemd |
 //! | `embed` | members inside a program: [`Builder`], [`Server`], [`Cluster`] |
 //! | `member` | one member: bootstrap, start, threads, shutdown |
 //! | `api` | the requests of clients: gRPC, HTTP, users, the audit log, errors |

@@ -1,11 +1,12 @@
-//! `kvorum inspect` and `kvorum forget`: show the state of a stopped member, and take back a fact that it has recorded.
+//! `kvorum inspect`: shows the state of a stopped member.
 
 use std::fmt::Display;
 use std::fs::{File, TryLockError};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use kvorum_consensus::{Fact, Inspection, last_wal_dir};
+use clap::{Args, ValueEnum};
+use kvorum_consensus::{Inspection, last_wal_dir};
 use kvorum_disk::{Disk, FileLock, LockError, RealDisk};
 use kvorum_etcd_data::database_in;
 use kvorum_policy::lifecycle::{Action, Event, Exit, Flags, ForceFlag, State, decide};
@@ -13,10 +14,29 @@ use kvorum_types::Position;
 use serde_json::{Value, json};
 
 use super::process::Failure;
-use crate::config::{ForgetSettings, InspectSettings};
 use crate::migration::etcd_data;
-use crate::storage::dirs::{Dirs, DirsError, LOCK};
-use crate::storage::permissions::give_to_owner_of;
+use crate::storage::dirs::{Dirs, LOCK};
+
+/// Print what a stopped member is: its ids, its state, its last log entry, and what its next start will do
+///
+/// It reads the whole log, and changes nothing.
+#[derive(Args, Debug)]
+pub(super) struct Inspect {
+    /// The data directory of a stopped member
+    data_dir: PathBuf,
+    /// The directory of its log, if the log has moved since the member last ran
+    #[arg(long, value_name = "DIR")]
+    wal_dir: Option<PathBuf>,
+    /// The output format
+    #[arg(short, long, value_name = "FORMAT", default_value = "simple")]
+    write_out: Format,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Format {
+    Simple,
+    Json,
+}
 
 /// The first step of the next start, if it has certain flags.
 struct NextStart {
@@ -25,55 +45,27 @@ struct NextStart {
     action: Action,
 }
 
-/// Runs `kvorum inspect`. The report goes to standard output, an error to standard error.
-pub(crate) fn inspect(settings: &InspectSettings) -> Result<(), Failure> {
-    let dirs = find_dirs(&settings.data_dir, settings.wal_dir.as_deref())?;
-    // The log may be that of a running original, if this is a copy.
-    if let Some(path) =
-        [dirs.data.join(LOCK), dirs.wal.clone()].into_iter().find(|it| is_locked(it))
-    {
-        let held = LockError::Held { path };
-        return Err(format!(
-            "{held}: for a running member, use `kvorumctl doctor`; for a copy, give its --wal-dir"
-        )
-        .into());
+impl Inspect {
+    /// Prints the report to standard output.
+    pub(super) fn run(&self) -> Result<(), Failure> {
+        let dirs = find_dirs(&self.data_dir, self.wal_dir.as_deref())?;
+        // The log may be that of a running original, if this is a copy.
+        if let Some(path) =
+            [dirs.data.join(LOCK), dirs.wal.clone()].into_iter().find(|it| is_locked(it))
+        {
+            let held = LockError::Held { path };
+            let advice =
+                "for a running member, use `kvorumctl doctor`; for a copy, give its --wal-dir";
+            return Err(format!("{held}: {advice}").into());
+        }
+        let found = dirs.on(Arc::new(RealDisk::new())).inspect()?;
+        let starts = next_starts(&found);
+        match self.write_out {
+            Format::Json => outln!("{}", as_json(&found, &dirs.wal, &starts)),
+            Format::Simple => out!("{}", as_text(&found, &dirs.wal, &starts)),
+        }
+        Ok(())
     }
-    let found = dirs.on(Arc::new(RealDisk::new())).inspect()?;
-    let starts = next_starts(&found);
-    match settings.is_json {
-        true => outln!("{}", as_json(&found, &dirs.wal, &starts)),
-        false => out!("{}", as_text(&found, &dirs.wal, &starts)),
-    }
-    Ok(())
-}
-
-/// Runs `kvorum forget`.
-pub(crate) async fn forget(settings: &ForgetSettings) -> Result<(), Failure> {
-    let ForgetSettings { data_dir, fact, name } = settings;
-    // The log is not touched, and the recorded directory may be that of the running original of a copy.
-    let dirs = find_dirs(data_dir, Some(&data_dir.join("member/wal")))?;
-    if !dirs.member.is_dir() {
-        return Err(format!("{} has no member", data_dir.display()).into());
-    }
-    let disk = Arc::new(RealDisk::new());
-    let _locks = dirs.lock(&*disk).await.map_err(|error| match error {
-        DirsError::Lock(LockError::Held { .. }) => format!("{error}: stop the member first"),
-        other => other.to_string(),
-    })?;
-    let was_recorded = dirs.on(disk).forget(*fact)?;
-    // A file of root would keep the owner of the directory from starting the member.
-    let _ = give_to_owner_of(&dirs.data, &dirs.member);
-    match was_recorded {
-        true => outln!("forgot `{name}`: `kvorum inspect` shows what the next start will do"),
-        false => outln!("{} has no record of `{name}`: nothing was changed", data_dir.display()),
-    }
-    if *fact == Fact::Corruption && !was_recorded {
-        outln!(
-            "a corrupt log stays `damaged`: only if `kvorum inspect` shows that state, replace the member, or see `kvorum snapshot \
-             salvage`"
-        );
-    }
-    Ok(())
 }
 
 /// True if a member has locked this file or directory. The test needs no right to write, and its own lock ends at once, so that
@@ -84,7 +76,7 @@ fn is_locked(path: &Path) -> bool {
 }
 
 /// The directories of a member. Refuses the paths that would wrongly look like an empty member.
-fn find_dirs(data_dir: &Path, wal_dir: Option<&Path>) -> Result<Dirs, Failure> {
+pub(super) fn find_dirs(data_dir: &Path, wal_dir: Option<&Path>) -> Result<Dirs, Failure> {
     let disk = RealDisk::new();
     let path = data_dir.display();
     let names = disk.list(data_dir).map_err(|error| format!("cannot read {path}: {error}"))?;

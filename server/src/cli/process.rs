@@ -1,4 +1,4 @@
-//! This process: its limit on open files, the signals that ask for its end, and the reason that it gives.
+//! This process: its runtime, its limit on open files, the signals that ask for its end, and the reason that it gives.
 
 use std::fmt::Display;
 use std::process::ExitCode;
@@ -86,6 +86,18 @@ pub(crate) fn raise_descriptor_limit() {
             "cannot raise the limit on open files, keeping the current one; raise it with ulimit -n or \
              LimitNOFILE"
         );
+    }
+}
+
+/// Runs an async command on a single-threaded runtime.
+pub(crate) fn on_runtime(command: impl Future<Output = Result<ExitCode, Failure>>) -> ExitCode {
+    raise_descriptor_limit();
+    match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+        Ok(runtime) => runtime.block_on(command).unwrap_or_else(failed),
+        Err(error) => {
+            errln!("kvorum: cannot start: {error}");
+            ExitCode::FAILURE
+        }
     }
 }
 

@@ -5,23 +5,39 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use clap::Subcommand;
 use kvorum_disk::RealDisk;
 use kvorum_wal::OpenError;
 use kvorum_wal::inspect::{self, Summary};
 
-use crate::config::{WalAction, WalCommand};
+/// Print or verify the write-ahead log of a stopped member
+#[derive(Debug, Subcommand)]
+pub(super) enum Wal {
+    /// Print every record
+    Dump {
+        /// The member's data directory, or the directory of its log
+        dir: PathBuf,
+    },
+    /// Check every record, and print a summary
+    Verify {
+        /// The member's data directory, or the directory of its log
+        dir: PathBuf,
+    },
+}
 
-/// Reads the log. Prints its records or a summary to standard output, and errors to standard error.
-pub(crate) fn run(command: &WalCommand) -> ExitCode {
-    let mut out = io::BufWriter::new(io::stdout().lock());
-    let read = read(command, &mut out);
-    // Records before the corruption are useful too. A write error means that the reader has closed the pipe, which is fine.
-    let _ = out.flush();
-    match read {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            errln!("kvorum wal: {error}");
-            ExitCode::FAILURE
+impl Wal {
+    /// Reads the log. Prints its records or a summary to standard output, and errors to standard error.
+    pub(super) fn run(&self) -> ExitCode {
+        let mut out = io::BufWriter::new(io::stdout().lock());
+        let read = read(self, &mut out);
+        // Records before the corruption are useful too. A write error means that the reader has closed the pipe, which is fine.
+        let _ = out.flush();
+        match read {
+            Ok(()) => ExitCode::SUCCESS,
+            Err(error) => {
+                errln!("kvorum wal: {error}");
+                ExitCode::FAILURE
+            }
         }
     }
 }
@@ -32,17 +48,16 @@ fn log_dir(named: &Path) -> PathBuf {
     if inside.is_dir() { inside } else { named.to_owned() }
 }
 
-fn read(command: &WalCommand, out: &mut impl Write) -> Result<(), OpenError> {
+fn read(command: &Wal, out: &mut impl Write) -> Result<(), OpenError> {
     let disk = RealDisk::new();
-    let dir = log_dir(&command.dir);
-    match command.action {
-        WalAction::Dump => {
-            inspect::dump(&disk, &dir, &mut |formatted| {
+    match command {
+        Wal::Dump { dir } => {
+            inspect::dump(&disk, &log_dir(dir), &mut |formatted| {
                 let _ = writeln!(out, "{formatted}");
             })?;
         }
-        WalAction::Verify => {
-            let summary = inspect::verify(&disk, &dir)?;
+        Wal::Verify { dir } => {
+            let summary = inspect::verify(&disk, &log_dir(dir))?;
             let _ = write!(out, "{}", LogSummary(&summary));
         }
     }

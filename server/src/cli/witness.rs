@@ -1,103 +1,90 @@
-//! `kvorum location check`, `kvorum witness show` and `kvorum witness retire`: work on a location, without a member.
+//! `kvorum witness show|retire`: works on the witnesses in a location, without a member.
 
-use std::fmt::Display;
-use std::hash::{BuildHasher, RandomState};
+use std::process::ExitCode;
 
-use kvorum_backup::{Access, Capability, Error, Executor, Location, WitnessLocation};
+use clap::{Args, Subcommand};
+use kvorum_backup::{Access, Executor, WitnessLocation};
 use kvorum_types::ClusterId;
 use kvorum_witness::marker::Found;
-use kvorum_witness::trial::Property;
 use kvorum_witness::{Record, WitnessId};
 
-use super::process::Failure;
-use crate::config::{WitnessAction, WitnessCommand};
-use crate::telemetry::printable::escape;
+use super::argument_error::ArgumentError;
+use super::process::{Failure, exit_code};
 
-pub(super) fn run(command: &WitnessCommand) -> Result<(), Failure> {
-    let executor = Executor::new()?;
-    let access = Access::of_process(command.uses_instance_credentials);
-    let open = || WitnessLocation::open(&command.url, access.clone(), executor.clone());
-    match command.action {
-        WitnessAction::Check { for_backups, for_witness } => {
-            let mut unfit = Vec::new();
-            if for_backups
-                && !check_backups(&Location::open(&command.url, &access, executor.clone())?)
-            {
-                unfit.push("backups");
+/// Print the witnesses in a location, or retire one
+#[derive(Args, Debug)]
+pub(super) struct Witness {
+    #[command(subcommand)]
+    action: Action,
+    /// Allow the credentials of the cloud instance
+    #[arg(long, global = true)]
+    backup_instance_credentials: bool,
+}
+
+#[derive(Debug, Subcommand)]
+enum Action {
+    /// Print the witnesses in a location, and for each its cluster, its holder and the log position that it demands
+    Show {
+        /// The URL of the folder or the bucket
+        url: String,
+    },
+    /// Delete the record of a witness, so that no member can continue alone with it
+    ///
+    /// Before you force or restore a cluster, stop its members and then do this. A quorum of members that still runs enrols a
+    /// new witness. The command fails if the location has no trace of that witness, because an unmounted share looks the same.
+    #[command(verbatim_doc_comment)]
+    Retire {
+        /// The URL of the folder or the bucket
+        url: String,
+        /// A name as `show` prints it, or the id of a cluster for all of its witnesses
+        #[arg(value_parser = parse_witnesses)]
+        witness: Witnesses,
+        /// Retire the named witness although the location has no trace of it, because the location has lost its content
+        #[arg(long)]
+        record_is_lost: bool,
+    },
+}
+
+/// One witness of a cluster, or all of them.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+struct Witnesses {
+    cluster: ClusterId,
+    id: Option<WitnessId>,
+}
+
+impl Witness {
+    pub(super) fn run(&self) -> Result<ExitCode, ArgumentError> {
+        let done = match &self.action {
+            Action::Show { url } => self.open(url).and_then(|location| show(&location)),
+            Action::Retire { url, witness, record_is_lost: false } => self
+                .open(url)
+                .and_then(|location| retire_present(&location, witness.cluster, witness.id)),
+            Action::Retire { url, witness, record_is_lost: true } => {
+                let id = witness.id.ok_or(ArgumentError::Usage(
+                    "--record-is-lost needs the name of a witness, and not the id of a cluster",
+                ))?;
+                self.open(url).and_then(|location| retire(&location, witness.cluster, id).map(drop))
             }
-            if for_witness && !check_witness(&open()?)? {
-                unfit.push("a witness");
-            }
-            match unfit.is_empty() {
-                true => Ok(()),
-                false => {
-                    Err(format!("the location does not work for {}", unfit.join(" or for ")).into())
-                }
-            }
-        }
-        WitnessAction::Show => show(&open()?),
-        WitnessAction::Retire(cluster, id) => retire_present(&open()?, cluster, id),
-        WitnessAction::RetireLost(cluster, id) => retire(&open()?, cluster, id).map(drop),
+        };
+        Ok(exit_code(done))
+    }
+
+    fn open(&self, url: &str) -> Result<WitnessLocation, Failure> {
+        let access = Access::of_process(self.backup_instance_credentials);
+        Ok(WitnessLocation::open(url, access, Executor::new()?)?)
     }
 }
 
-/// Prints a line for each capability. True if backups work.
-fn check_backups(location: &Location) -> bool {
-    let id = RandomState::new().hash_one(());
-    let mut has_failed = false;
-    let mut can_write = true;
-    for capability in Capability::ALL {
-        if !can_write {
-            print_result("skipped", "backups", capability, None);
-            continue;
-        }
-        match location.test(capability, id) {
-            Ok(()) => print_result("ok", "backups", capability, None),
-            Err(Error::Refused(answer)) if capability == Capability::Deletes => {
-                let effect = format!(
-                    "the bucket is append-only, so old backups and the objects check-{id:016x}-* stay: {answer}"
-                );
-                print_result("warning", "backups", capability, Some(&effect));
-            }
-            Err(error) => {
-                print_result("FAILED", "backups", capability, Some(&error));
-                has_failed = true;
-                can_write = capability != Capability::Writes;
-            }
+fn parse_witnesses(name: &str) -> Result<Witnesses, &'static str> {
+    if let Some((cluster, id)) = WitnessId::of_name(name) {
+        return Ok(Witnesses { cluster, id: Some(id) });
+    }
+    match u64::from_str_radix(name, 16) {
+        Ok(cluster) => Ok(Witnesses { cluster: ClusterId(cluster), id: None }),
+        Err(_) => {
+            Err("it must be a name as `kvorum witness show` prints it, or the id of a cluster")
         }
     }
-    !has_failed
-}
-
-/// Prints a line for each property. True if a witness works, as far as one machine can tell.
-fn check_witness(location: &WitnessLocation) -> Result<bool, Error> {
-    let failure = location.test()?;
-    for property in Property::WITHOUT_RIVALS {
-        match failure.as_ref().filter(|failure| failure.property <= property) {
-            None => print_result("ok", "witness", property, None),
-            Some(failure) if failure.property == property => {
-                print_result("FAILED", "witness", property, Some(&failure.cause));
-            }
-            Some(_) => print_result("skipped", "witness", property, None),
-        }
-    }
-    let reason = "the members test this together, before the witness gets its vote";
-    print_result(
-        "skipped",
-        "witness",
-        "only one of several racing machines succeeds",
-        Some(&reason),
-    );
-    Ok(failure.is_none())
-}
-
-fn print_result(result: &str, purpose: &str, property: impl Display, detail: Option<&dyn Display>) {
-    let mut line = format!("{result:<8}{purpose}: {property}");
-    if let Some(detail) = detail {
-        // The detail quotes a server.
-        escape(&format!(": {detail}"), &mut line);
-    }
-    outln!("{line}");
 }
 
 fn show(location: &WitnessLocation) -> Result<(), Failure> {
@@ -174,4 +161,27 @@ fn retire(location: &WitnessLocation, cluster: ClusterId, id: WitnessId) -> Resu
         );
     }
     Ok(matches!(found, Found::Record(_)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::testing::parse;
+
+    #[test]
+    fn a_witness_is_retired_by_its_name_or_its_cluster() {
+        let of_cluster = |id| Ok(Witnesses { cluster: ClusterId(0xc1), id });
+        assert_eq!(parse_witnesses("c1"), of_cluster(None));
+        assert_eq!(
+            parse_witnesses("witness-c1-00000000000000ab"),
+            of_cluster(Some(WitnessId(0xab)))
+        );
+        assert!(parse_witnesses("witness-c1-*").is_err());
+    }
+
+    #[test]
+    fn a_lost_record_needs_the_name_of_its_witness() {
+        let command: Witness = parse("retire url c1 --record-is-lost").unwrap();
+        assert!(matches!(command.run(), Err(ArgumentError::Usage(_))));
+    }
 }

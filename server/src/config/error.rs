@@ -33,17 +33,9 @@ pub enum ConfigError {
     /// An argument or a variable that is not UTF-8.
     #[error("{0} is not valid UTF-8")]
     NotUnicode(String),
-    /// Wrong arguments of a subcommand; the text is its usage.
+    /// Flags that are missing or do not fit together. The text says which.
     #[error("{0}")]
     Usage(&'static str),
-    /// Two flags of a restore must be set together, and one is missing.
-    #[error(
-        "if any flags in the group [bump-revision mark-compacted] are set they must all be set; missing [{missing}]"
-    )]
-    MissingTogether {
-        /// The missing flag.
-        missing: &'static str,
-    },
     /// A value that is invalid for its flag.
     #[error("invalid value {value:?} for {source_name}: {reason}")]
     BadValue {

@@ -26,46 +26,28 @@
 //   file/       the same values from a configuration file
 //   model/      `MemberConfig`, with a file for each topic that reads those values
 //   packaging/  the defaults and checks of the image and the Debian unit
-//   commands/   the subcommands, as an `Action`
+//   sources.rs  all of these sources together, as a `MemberConfig`
 //   request.rs  `read`, for programs that embed a member
-mod commands;
 mod error;
 mod etcd_only;
 mod fail_closed;
 mod file;
-mod flags;
+pub(crate) mod flags;
 mod model;
 mod no_effect;
 mod packaging;
 mod program;
 mod request;
 mod request_error;
+pub(crate) mod sources;
 #[cfg(test)]
 mod tests;
 pub(crate) mod version;
 
-pub use commands::dev::DevControl;
-pub(crate) use commands::dev::{DevAction, DevArguments};
-pub(crate) use commands::follow::FollowArguments;
-pub use commands::follow::{
-    BackSettings, BackTarget, FollowAction, FollowRequest, SourceSettings, SourceUser,
-};
-pub use commands::inspect::{ForgetSettings, InspectSettings};
-pub(crate) use commands::migrate::ConvertArguments;
-pub(crate) use commands::parse::{Action, parse_action, similar_command};
-pub use commands::replace_etcd::ReplaceEtcdSettings;
-pub(crate) use commands::service::EtcdSettings;
-pub use commands::snapshot::{DrillSettings, LocationCommand, SalvageSettings, SnapshotOutput};
-pub(crate) use commands::snapshot::{LocationAction, RestoreArguments, SnapshotAction, When};
-pub use commands::wal::{WalAction, WalCommand};
-#[cfg(feature = "backup")]
-pub(crate) use commands::witness::WitnessAction;
-pub use commands::witness::WitnessCommand;
-pub(crate) use error::no_members;
+pub(crate) use error::{BadValue, no_members};
 pub use error::{ConfigError, IgnoredProtection, ProtectionError, SecurityError};
 pub use file::keys::FileError;
 pub use file::yaml::Fault;
-pub(crate) use flags::arguments::command_first;
 pub(crate) use flags::settings::Diagnostics;
 pub use kvorum_peer::url::{Address, Scheme, ServerUrl};
 pub use kvorum_tls::{Allowed, KeyPair, Protocol, Settings as TlsSettings, Version as TlsVersion};
@@ -75,6 +57,7 @@ pub use model::audit::{AuditOptions, RequestKind};
 pub use model::auth::{AuthOptionError, AuthOptions, JwtOptions, TokenOptions};
 pub use model::autopilot::Autopilot;
 pub use model::backup::BackupOptions;
+pub(crate) use model::backup::check_encryption;
 pub(crate) use model::bootstrap::DEFAULT_TOKEN;
 pub use model::bootstrap::{ClusterState, SrvDiscovery};
 pub use model::clients::Limits;
@@ -84,7 +67,9 @@ pub(crate) use model::gateway::normalize_origin;
 pub use model::gateway::{ConsoleAccess, GatewayOptions, Origins};
 pub(crate) use model::identity;
 pub use model::initial_cluster::InitialCluster;
-pub(crate) use model::logs::{LogConfig, LogFormat, LogOutput};
+pub(crate) use model::logs::{
+    LogConfig, LogFormat, LogLevel, LogOptions, LogOutput, options as log_options,
+};
 pub use model::logs::{LogError, Rotation};
 pub use model::maintenance::{AutoCompaction, CorruptionChecks};
 pub use model::network::KeepAlive;
@@ -100,8 +85,5 @@ pub use packaging::PackagingError;
 // The executable chooses its command by this.
 #[doc(hidden)]
 pub use program::Program;
-pub use request::{
-    Command, DevCommand, DevOptions, FollowSettings, MemberOptions, MigrateSettings, Request,
-    RestoreSettings, SnapshotChain, SnapshotCommand, read,
-};
+pub use request::{Command, MemberOptions, Request, read};
 pub use request_error::RequestError;

@@ -15,9 +15,6 @@ pub enum RequestError {
     /// A wrong argument, variable or value.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// Flags that do not fit to the URL of a running etcd as the source of a migration.
-    #[error("--from-wal-dir and --to do not fit to a running etcd, which --from names")]
-    MigrateFromServer,
     /// Settings of TLS that do not fit together.
     #[error(transparent)]
     Security(#[from] SecurityError),

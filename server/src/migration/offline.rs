@@ -1,14 +1,14 @@
 //! `kvorum migrate` from the data directory or a backup of an etcd.
 
 use std::error::Error;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use kvorum_disk::{Disk, RealDisk};
 use kvorum_etcd_data::{EtcdData, ReadOptions};
 
 use super::conversion::Conversion;
-use crate::config::ConvertArguments;
+use crate::config::MemberConfig;
 use crate::migration::etcd_data::{
     Source, compare_members, marks, members_flag, nested_data_dir, open,
 };
@@ -19,9 +19,24 @@ use crate::storage::staging::Staging;
 const IS_CORRUPT: &str = "the etcd took no writes, and neither does this cluster. Another one may have taken over from that etcd; if \
      not, end the alarm with `kvorumctl alarm disarm`";
 
-/// Runs `kvorum migrate`.
-pub(crate) fn run(settings: &ConvertArguments) -> Result<(), Box<dyn Error + Send + Sync>> {
-    let ConvertArguments { from, from_wal_dir, member: config, .. } = settings;
+/// The settings of a conversion.
+#[derive(Clone, Debug)]
+pub(crate) struct ConvertSettings {
+    /// The data directory or the backup of an etcd.
+    pub(crate) from: PathBuf,
+    /// The directory of the etcd's log, if it is not in the data directory.
+    pub(crate) from_wal_dir: Option<PathBuf>,
+    /// Accepts a backup whose digest does not match its content.
+    pub(crate) skip_hash_check: bool,
+    /// True if the members of the new cluster were named.
+    pub(crate) names_members: bool,
+    /// Name, URLs and data directory of the new member.
+    pub(crate) member: Box<MemberConfig>,
+}
+
+/// Creates the data directory of the new member.
+pub(crate) fn run(settings: &ConvertSettings) -> Result<(), Box<dyn Error + Send + Sync>> {
+    let ConvertSettings { from, from_wal_dir, member: config, .. } = settings;
     config.check_bootstrap()?;
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::new());
     let data_dir = &config.storage.data_dir;

@@ -35,6 +35,71 @@ fn an_unknown_flag_is_refused_naming_the_nearest() {
     assert!(text(&output.stderr).contains("--data-dir"), "{}", text(&output.stderr));
 }
 
+#[test]
+fn flags_may_stand_in_front_of_a_snapshot_command() {
+    let output = kvorum(&["--data-dir", "/nowhere", "snapshot", "restore", "/nowhere.db"]);
+    let error = text(&output.stderr);
+    assert!(error.contains("snapshot restore needs a backup file"), "{error}");
+}
+
+/// Runs a command line that cannot be understood, and returns the error.
+fn refusal(line: &str) -> String {
+    let output = kvorum(&line.split(' ').collect::<Vec<_>>());
+    let error = text(&output.stderr);
+    assert_eq!(output.status.code(), Some(2), "{line}: {error}");
+    error
+}
+
+#[test]
+fn a_mistyped_argument_of_a_subcommand_is_named_with_the_intended_one() {
+    let mut slips = vec![
+        ("snapshot lst file:///none", "lst", "list"),
+        ("snapshot status none -w yaml", "yaml", "json"),
+        ("snapshot restore none --data-dri d", "--data-dri", "--data-dir"),
+        ("dev --member 3", "--member", "--members"),
+        ("dev --members 3x", "3x", "--members"),
+        ("forget forse none", "forse", "force"),
+        ("wal verfy none", "verfy", "verify"),
+        ("migrate --form none", "--form", "--from"),
+    ];
+    if cfg!(feature = "backup") {
+        slips.push(("location check file:///none --for witnes", "witnes", "witness"));
+        slips.push(("witness shwo file:///none", "shwo", "show"));
+    }
+    for (line, mistyped, intended) in slips {
+        let error = refusal(line);
+        let first_line = error.lines().next().unwrap_or_default();
+        assert!(first_line.contains(&format!("'{mistyped}'")), "{line}: {error}");
+        assert!(error.contains(intended), "{line}: {error}");
+    }
+}
+
+/// Regression: the error suggested `--config-file`, which only a member has.
+#[test]
+fn a_flag_is_suggested_only_where_it_is_accepted() {
+    for command in ["snapshot restore none", "migrate --from none"] {
+        let error = refusal(&format!("{command} --config-fil none"));
+        assert!(error.contains("--config-fil") && !error.contains("--config-file"), "{error}");
+    }
+}
+
+#[test]
+fn a_slip_with_a_secret_is_refused_without_showing_it() {
+    for line in [
+        "migrate --from none --user root SESAME",
+        "migrate --from none --usr=root:SESAME",
+        "migrate --from none --auth-token=SESAME",
+        "migrate back --from none --to none root:SESAME",
+        "replace-etcd --user=root SESAME",
+        "replace-etcd --password SESAME",
+        "snapshot list file:///none AGE-SECRET-KEY-1SESAME",
+        "snapshot list file:///none s3://key:SESAME@bucket",
+    ] {
+        let error = refusal(line);
+        assert!(!error.contains("SESAME"), "{line}: {error}");
+    }
+}
+
 /// Writes a log of ten entries to a directory.
 fn log(dir: &Path) {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::new());

@@ -10,11 +10,12 @@ use kvorum_policy::witness::is_useful;
 use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 
-use super::control;
+use super::arguments::DevArguments;
+use super::control::{self, DevAction};
 use super::member::{Listeners, Member, bind};
 use super::settings::{Certificates, SharedSettings};
 use crate::cli::process::{Failure, Signals};
-use crate::config::{DevAction, DevArguments, InitialCluster, ServerUrl};
+use crate::config::{InitialCluster, ServerUrl};
 
 /// Preferred client ports of the first members, if they are free: etcd's own port, and those of the example cluster in
 /// its documentation.
@@ -34,7 +35,7 @@ struct Cluster {
 }
 
 /// Starts the members, and runs them until a signal arrives or a member fails.
-pub(crate) async fn run(arguments: DevArguments) -> Result<ExitCode, Failure> {
+pub(super) async fn run(arguments: DevArguments) -> Result<ExitCode, Failure> {
     let mut signals = Signals::listen()?;
     let numbers = 0..arguments.member_count;
     let listeners: Vec<_> =

@@ -10,12 +10,12 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use clap::Args;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixListener;
 use tokio::time::{sleep, timeout};
 
 use crate::cli::process::Failure;
-use crate::config::{DevAction, DevControl};
 
 /// The beginning of the name of a cluster's temporary directory.
 pub(super) const DIR_PREFIX: &str = "kvorum-dev-";
@@ -26,6 +26,49 @@ const REQUEST_BYTES_MAX: u64 = 1024;
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(5);
 /// The pause after a failed accept, which usually means that the process has no file descriptor left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// A command for one member of a running `kvorum dev`.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum DevAction {
+    Kill,
+    Start,
+    Wipe,
+}
+
+impl DevAction {
+    pub(crate) fn named(name: &str) -> Option<DevAction> {
+        [DevAction::Kill, DevAction::Start, DevAction::Wipe]
+            .into_iter()
+            .find(|action| action.name() == name)
+    }
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            DevAction::Kill => "kill",
+            DevAction::Start => "start",
+            DevAction::Wipe => "wipe",
+        }
+    }
+}
+
+/// The member that a command acts on.
+#[derive(Args, Debug)]
+pub(super) struct Target {
+    /// A name such as dev-2, or the word leader
+    #[arg(value_parser = member_name)]
+    member: String,
+    /// The directory that the cluster has printed, if several clusters are running
+    #[arg(long)]
+    dir: Option<PathBuf>,
+}
+
+/// Accepts a name that fits into a request of one line.
+fn member_name(name: &str) -> Result<String, &'static str> {
+    match name.is_empty() || name.contains(char::is_whitespace) {
+        true => Err("it must be a name such as dev-2, or the word leader"),
+        false => Ok(name.to_owned()),
+    }
+}
 
 /// Creates the control socket of the cluster in `dir`.
 pub(super) fn listen(dir: &Path) -> io::Result<UnixListener> {
@@ -63,14 +106,14 @@ pub(super) async fn serve(
 }
 
 /// Sends a command to the running cluster, and prints the reply.
-pub(crate) fn send(command: &DevControl) -> Result<(), Failure> {
-    let dir = match &command.dir {
+pub(super) fn send(action: DevAction, target: &Target) -> Result<(), Failure> {
+    let dir = match &target.dir {
         Some(dir) => dir.clone(),
         None => only_running_cluster()?,
     };
     let mut stream = UnixStream::connect(dir.join(SOCKET))
         .map_err(|error| format!("no `kvorum dev` runs in {}: {error}", dir.display()))?;
-    writeln!(stream, "{} {}", command.action.name(), command.member)?;
+    writeln!(stream, "{} {}", action.name(), target.member)?;
     let mut reply = String::new();
     stream.read_to_string(&mut reply)?;
     match reply.split_once(' ') {

@@ -4,10 +4,12 @@
 //!  kvorum dev kill dev-2 --> socket `control` in the cluster's directory --> `cluster` --> `member`
 //! ```
 
+mod arguments;
 mod cluster;
+mod command;
 mod control;
 mod member;
 mod settings;
 
-pub(super) use cluster::run;
-pub(super) use control::send;
+pub(super) use command::Dev;
+pub(super) use control::DevAction;

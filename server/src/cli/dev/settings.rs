@@ -7,10 +7,10 @@ use std::time::{Duration, SystemTime};
 use kvorum_tls::{Ca, KeyPair, Purpose};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
+use super::arguments::DevArguments;
 use crate::cli::process::Failure;
 use crate::config::{
-    Autopilot, BackupOptions, ConsoleAccess, DevArguments, GatewayOptions, InitialCluster,
-    TlsSettings,
+    Autopilot, BackupOptions, ConsoleAccess, GatewayOptions, InitialCluster, TlsSettings,
 };
 use crate::embed::builder::Builder;
 use crate::net::certificates::write_private;

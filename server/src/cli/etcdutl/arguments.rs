@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-use crate::config::{Program, SnapshotOutput, command_first};
+use crate::cli::snapshot::SnapshotOutput;
+use crate::config::Program;
+use crate::config::flags::arguments::command_first;
 
 const USAGE: &str = "\
 kvorum as a replacement for etcdutl, for backups and data directories of kvorum, and backups of etcd

@@ -12,9 +12,8 @@ use serde_json::json;
 
 use super::arguments::{self, Task};
 use crate::cli::command;
-use crate::cli::drill::Expected;
 use crate::cli::process::{Failure, exit_code};
-use crate::config::SnapshotOutput;
+use crate::cli::snapshot::{Expected, SnapshotOutput};
 
 const HASH_HEADINGS: [&str; 3] = ["HASH", "HASH REVISION", "COMPACT REVISION"];
 /// Every data directory of a kvorum has one of these; those of versions 0.1.0 and 0.2.0 have the last.

@@ -5,36 +5,66 @@
 use std::collections::BTreeMap;
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
+use std::process::ExitCode;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
 use kvorum_catalog::Marks;
 use kvorum_client::times;
 use kvorum_machine::InitialState;
 use kvorum_proto::wire::KeyValue;
 
 use super::new_cluster::{local_time, unix_now};
+use super::selection::{LocationFlags, LocationRequest, PointFlags, When, is_url};
 use super::source::unix_seconds;
 use super::{Source, location};
-use crate::cli::process::Failure;
-use crate::config::{LocationCommand, When};
+use crate::cli::argument_error::ArgumentError;
+use crate::cli::process::{Failure, exit_code};
 
 /// Number of times that a file is read: for its digest, its checksums, and here.
 const READING_COUNT: u64 = 3;
 
-pub(crate) fn run(command: &LocationCommand, prefix: &[u8]) -> Result<(), Failure> {
-    let (source, when) = match command.source.contains("://") {
-        true => (location::source(command)?, &None),
-        false if Path::new(&command.source).is_dir() => {
+/// Print the keys of a backup, as `kvorumctl undo --from` reads them
+#[derive(Args, Debug)]
+pub(in crate::cli) struct Dump {
+    /// A backup file, or the URL of a location. A file takes a time or a revision too
+    #[arg(value_name = "FILE|URL", value_parser = NonEmptyStringValueParser::new())]
+    source: String,
+    /// Print only the keys with this prefix
+    #[arg(long, allow_hyphen_values = true)]
+    prefix: Option<String>,
+    #[command(flatten)]
+    point: PointFlags,
+    #[command(flatten)]
+    location: LocationFlags,
+}
+
+impl Dump {
+    pub(super) fn run(&self) -> Result<ExitCode, ArgumentError> {
+        let when = self.point.when()?;
+        Ok(exit_code(self.dump(when)))
+    }
+
+    fn dump(&self, when: Option<When>) -> Result<(), Failure> {
+        let prefix = self.prefix.as_deref().unwrap_or_default().as_bytes();
+        if is_url(&self.source) {
+            let newest = self.location.newest_in(&self.source);
+            let source =
+                location::source(&LocationRequest { when, drops_history: true, ..newest })?;
+            return print_keys(&source, revision_at(&source, None)?, prefix);
+        }
+        if Path::new(&self.source).is_dir() {
             return Err("a folder is given as file:///PATH".into());
         }
-        false => (
-            Source::of_files(&[command.source.clone().into()], false, READING_COUNT)?,
-            &command.state.when,
-        ),
-    };
-    let revision = revision_at(&source, when.as_ref())?;
+        let source = Source::of_files(&[self.source.clone().into()], false, READING_COUNT)?;
+        print_keys(&source, revision_at(&source, when.as_ref())?, prefix)
+    }
+}
+
+fn print_keys(source: &Source, revision: i64, prefix: &[u8]) -> Result<(), Failure> {
     let mut keys = BTreeMap::new();
     source.each_change(&mut |change| match change.key {
         key if change.revision.main > revision || key.is_empty() || !key.starts_with(prefix) => {}

@@ -8,11 +8,11 @@ use kvorum_backup::{
 };
 use kvorum_machine::InitialState;
 
-use super::new_cluster::{local_time, restored};
+use super::new_cluster::{RestoreSettings, install, local_time, restored};
 use super::opened::Opened;
-use super::{Progress, Source, install, successor};
+use super::selection::LocationRequest;
+use super::{Progress, Source, successor};
 use crate::cli::process::Failure;
-use crate::config::{LocationCommand, RestoreArguments};
 use crate::storage::staging::Staging;
 
 pub(crate) use super::timelines::{list, prune, set_current};
@@ -50,16 +50,17 @@ impl Opened {
 }
 
 pub(crate) fn restore(
-    command: &LocationCommand,
-    settings: &RestoreArguments,
+    request: &LocationRequest,
+    settings: &RestoreSettings,
+    is_successor: bool,
 ) -> Result<(), Failure> {
     settings.member.check_bootstrap()?;
-    let opened = Opened::of(command)?;
+    let opened = Opened::of(request)?;
     let mut staging = Staging::begin(&settings.member)?;
     let cluster_of =
         |timeline, point| restored(settings, &marks(settings, timeline, point)).cluster;
     let timelines = opened.timelines()?;
-    let named = command.state.cluster.as_deref();
+    let named = request.flags.timeline.as_deref();
     if named.is_none() {
         successor::refuse_second_cluster(&timelines, opened.selection.target, &cluster_of)?;
     }
@@ -73,12 +74,12 @@ pub(crate) fn restore(
             "Warning: this is one more member of cluster {timeline}; a new cluster needs a new --initial-cluster-token"
         ));
     } else if let Err(error) = successor::check_bump(&state, cluster, settings.bump_revision) {
-        match command.state.is_successor {
+        match is_successor {
             true => return Err(error),
             false => progress.say(&format!("Warning: {error}")),
         }
     }
-    if command.state.is_successor {
+    if is_successor {
         let current =
             joined.map_or_else(|| state.successor(cluster, settings.bump_revision), Current::of);
         staging.end_with(record_as_current(opened.location.clone(), &state, current));
@@ -87,15 +88,15 @@ pub(crate) fn restore(
     let described =
         install(settings, staging, &state, &marks, Some(state.unix_seconds()), &progress)?;
     progress.finish();
-    err!("restored {}\n  backup     {}\n{described}", command.source, describe(&state));
+    err!("restored {}\n  backup     {}\n{described}", request.url, describe(&state));
     errln!("  auth       {}", if state.auth().is_enabled() { "enabled" } else { "disabled" });
     errln!(
         "  others     restore them with --backup-cluster {}{}{}",
         state.timeline(),
         target_flag(state.fixed_target().unwrap_or(opened.selection.target)),
-        if command.state.is_successor { " --as-successor" } else { "" }
+        if is_successor { " --as-successor" } else { "" }
     );
-    if !command.state.is_successor && settings.prefixes.is_empty() {
+    if !is_successor && settings.prefixes.is_empty() {
         errln!(
             "  heir       no: if it uploads to this location, that becomes ambiguous; see --as-successor, and `kvorum snapshot set-current`"
         );
@@ -123,8 +124,8 @@ fn record_as_current(
     }
 }
 
-pub(crate) fn source(command: &LocationCommand) -> Result<Source, Failure> {
-    let opened = Opened::of(command)?;
+pub(crate) fn source(request: &LocationRequest) -> Result<Source, Failure> {
+    let opened = Opened::of(request)?;
     opened.warn_unless_current(&opened.timelines()?)?;
     let progress = new_progress();
     let state = opened.fetch(&progress)?;
@@ -134,10 +135,10 @@ pub(crate) fn source(command: &LocationCommand) -> Result<Source, Failure> {
 
 /// Passes on the chosen state with its description. Without a choice, those are states that together need every object.
 pub(crate) fn each_state(
-    command: &LocationCommand,
+    request: &LocationRequest,
     take: &mut dyn FnMut(String, Source) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    let opened = Opened::of(command)?;
+    let opened = Opened::of(request)?;
     opened.warn_unless_current(&opened.timelines()?)?;
     let mut take = |state: Fetched| take(describe(&state), Source::Kvorum(Box::new(state)));
     let timelines = opened.timelines()?;
@@ -181,7 +182,7 @@ fn describe(state: &Fetched) -> String {
 }
 
 /// Numbers that identify the restored state.
-fn marks(settings: &RestoreArguments, timeline: TimelineId, point: Point) -> [u64; 5] {
+fn marks(settings: &RestoreSettings, timeline: TimelineId, point: Point) -> [u64; 5] {
     let revision = point.revision.cast_unsigned();
     [timeline.cluster.0, timeline.history, point.index, revision, settings.bump_revision]
 }

@@ -1,5 +1,6 @@
 //! The new cluster that is made from a backup: its revision, members and ids.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use indicatif::HumanDuration;
@@ -10,13 +11,29 @@ use kvorum_consensus::Bootstrap;
 use kvorum_machine::InitialState;
 
 use super::prefixes::PrefixState;
+use super::progress::Progress;
 use crate::cli::process::Failure;
-use crate::config::RestoreArguments;
-use crate::storage::restore::bootstrap;
+use crate::config::MemberConfig;
+use crate::storage::restore::{bootstrap, names};
 use crate::storage::staging::Staging;
 
 /// Maximum revision with which a new cluster may start: it leaves half of all revisions for new writes.
 const REVISION_MAX: i64 = i64::MAX / 2;
+
+/// The new member, and the changes that a restore makes to the state of its backup.
+#[derive(Debug)]
+pub(crate) struct RestoreSettings {
+    /// Name, URLs and directories of the new member.
+    pub(crate) member: Box<MemberConfig>,
+    /// Skips the check of the backup's digest.
+    pub(crate) skip_hash_check: bool,
+    /// Amount by which the revision is raised.
+    pub(crate) bump_revision: u64,
+    /// Marks all history up to the raised revision as compacted.
+    pub(crate) mark_compacted: bool,
+    /// Only the keys with these prefixes are restored. Empty: all keys.
+    pub(crate) prefixes: BTreeSet<String>,
+}
 
 /// A member that a restore has created.
 pub(crate) struct Restored {
@@ -29,7 +46,7 @@ pub(crate) struct Restored {
 
 /// Writes a state into the empty directories of a new member. `marks` identify it, and `seconds` is its time if that is known.
 pub(crate) fn restore(
-    settings: &RestoreArguments,
+    settings: &RestoreSettings,
     staging: Staging,
     state: &dyn InitialState,
     marks: &[u64],
@@ -73,8 +90,28 @@ fn bumped_revision(revision: i64, bump: u64) -> Result<i64, Failure> {
     })
 }
 
+/// Restores a state, as [`restore`] does. Returns lines that describe the member.
+pub(crate) fn install(
+    settings: &RestoreSettings,
+    staging: Staging,
+    state: &dyn InitialState,
+    marks: &[u64],
+    seconds: Option<u64>,
+    progress: &Progress,
+) -> Result<String, Failure> {
+    progress.say(&format!("restoring into {}", settings.member.storage.data_dir.display()));
+    let Restored { bootstrap, revision, state } =
+        restore(settings, staging, state, marks, seconds)?;
+    let Bootstrap { cluster, member, .. } = bootstrap;
+    Ok(format!(
+        "  member     {} {member}\n  cluster    {cluster} of {}\n  revision   {revision}\n{state}",
+        settings.member.name,
+        names(&bootstrap)
+    ))
+}
+
 /// Like [`bootstrap`], with the settings of a restore.
-pub(crate) fn restored(settings: &RestoreArguments, marks: &[u64]) -> Bootstrap {
+pub(crate) fn restored(settings: &RestoreSettings, marks: &[u64]) -> Bootstrap {
     // Other prefixes make another cluster. 256 is no byte, so it separates them.
     let prefixes = settings.prefixes.iter().flat_map(|it| it.bytes().map(u64::from).chain([256]));
     let marks: Vec<u64> = marks.iter().copied().chain(prefixes).collect();

@@ -1,35 +1,37 @@
 //! The commands on a location in a build without the feature `backup`.
 
 use super::Source;
+use super::new_cluster::RestoreSettings;
+use super::output::SnapshotOutput;
+use super::selection::LocationRequest;
 use crate::cli::process::Failure;
-use crate::config::{LocationCommand, RestoreArguments, SnapshotOutput};
 
 fn refused<T>() -> Result<T, Failure> {
     Err("kvorum-server is built without the feature `backup`".into())
 }
 
-pub(crate) fn list(_: &LocationCommand, _: SnapshotOutput) -> Result<(), Failure> {
+pub(crate) fn list(_: &LocationRequest, _: SnapshotOutput) -> Result<(), Failure> {
     refused()
 }
 
-pub(crate) fn restore(_: &LocationCommand, _: &RestoreArguments) -> Result<(), Failure> {
+pub(crate) fn restore(_: &LocationRequest, _: &RestoreSettings, _: bool) -> Result<(), Failure> {
     refused()
 }
 
-pub(crate) fn set_current(_: &LocationCommand) -> Result<(), Failure> {
+pub(crate) fn set_current(_: &LocationRequest) -> Result<(), Failure> {
     refused()
 }
 
-pub(crate) fn prune(_: &LocationCommand, _: bool) -> Result<(), Failure> {
+pub(crate) fn prune(_: &LocationRequest, _: bool) -> Result<(), Failure> {
     refused()
 }
 
-pub(crate) fn source(_: &LocationCommand) -> Result<Source, Failure> {
+pub(crate) fn source(_: &LocationRequest) -> Result<Source, Failure> {
     refused()
 }
 
 pub(crate) fn each_state(
-    _: &LocationCommand,
+    _: &LocationRequest,
     _: &mut dyn FnMut(String, Source) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     refused()

@@ -5,9 +5,9 @@ use kvorum_backup::{
 };
 
 use super::new_cluster::unix_now;
+use super::selection::{LocationRequest, When};
 use super::source::unix_seconds;
 use crate::cli::process::Failure;
-use crate::config::{LocationAction, LocationCommand, When};
 
 /// A location, and the state that the flags choose in it.
 pub(super) struct Opened {
@@ -17,13 +17,13 @@ pub(super) struct Opened {
 
 impl Opened {
     pub(super) fn of(
-        LocationCommand { source, state, action }: &LocationCommand,
+        LocationRequest { url, flags, when, drops_history }: &LocationRequest,
     ) -> Result<Opened, Failure> {
         let executor = Executor::new()?;
         let location =
-            Location::open(source, &Access::of_process(state.uses_instance_credentials), executor);
-        let identities = state.identity_file.as_deref().map(Identities::read).transpose();
-        let target = match &state.when {
+            Location::open(url, &Access::of_process(flags.uses_instance_credentials), executor);
+        let identities = flags.identity_file.as_deref().map(Identities::read).transpose();
+        let target = match when {
             None => Target::Newest,
             Some(When::Revision(revision)) => Target::Revision(*revision),
             Some(When::Index(index)) => Target::Index(*index),
@@ -31,15 +31,11 @@ impl Opened {
         };
         let identities = identities?.unwrap_or_default();
         let selection = Selection {
-            timeline: state.cluster.clone().map_or(Choice::Current, Choice::Named),
+            timeline: flags.timeline.clone().map_or(Choice::Current, Choice::Named),
             target,
             identities,
             now: unix_now(),
-            drops_history: match action {
-                LocationAction::Restore(settings) => settings.mark_compacted,
-                LocationAction::Dump(_) => true,
-                _ => false,
-            },
+            drops_history: *drops_history,
         };
         Ok(Opened { location: location?, selection })
     }

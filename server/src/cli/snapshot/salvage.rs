@@ -1,9 +1,10 @@
 //! `kvorum snapshot salvage`: writes a backup of what is left in the data directory of a member that does not start.
 
 use std::fmt::Write as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use clap::Args;
 use kvorum_consensus::last_wal_dir;
 use kvorum_disk::{Disk, DiskLock, LockError, RealDisk};
 use kvorum_machine::RejectedState;
@@ -12,13 +13,29 @@ use kvorum_wal::{Remains, inspect};
 use tempfile::TempDir;
 
 use crate::cli::process::Failure;
-use crate::config::SalvageSettings;
 use crate::storage::backup_file::write_backup;
 use crate::storage::dirs::LOCK;
 
-/// Runs the subcommand. The report goes to standard output, an error to standard error.
-pub(crate) fn run(settings: &SalvageSettings) -> Result<(), Failure> {
-    let SalvageSettings { data_dir, wal_dir, path } = settings;
+/// Write a backup of what is left of a member that does not start
+#[derive(Args, Debug)]
+pub(in crate::cli) struct Salvage {
+    /// The data directory of the stopped member
+    data_dir: PathBuf,
+    /// The backup file to write
+    file: PathBuf,
+    /// The directory of the member's log, if the log has moved since the member last ran
+    #[arg(long, value_name = "DIR")]
+    wal_dir: Option<PathBuf>,
+}
+
+impl Salvage {
+    /// Writes the backup, and prints a report to standard output.
+    pub(super) fn run(&self) -> Result<(), Failure> {
+        salvage(&self.data_dir, self.wal_dir.clone(), &self.file)
+    }
+}
+
+fn salvage(data_dir: &Path, wal_dir: Option<PathBuf>, path: &Path) -> Result<(), Failure> {
     let member_dir = data_dir.join("member");
     if !member_dir.is_dir() {
         return Err(
@@ -29,7 +46,7 @@ pub(crate) fn run(settings: &SalvageSettings) -> Result<(), Failure> {
         return Err(format!("{} exists: name a new file", path.display()).into());
     }
     let disk = RealDisk::new();
-    let wal_dir = wal_dir.clone().map_or_else(|| last_wal_dir(&disk, &member_dir), Ok);
+    let wal_dir = wal_dir.map_or_else(|| last_wal_dir(&disk, &member_dir), Ok);
     let wal_dir = wal_dir.map_err(|error| format!("{}: {error}", member_dir.display()))?;
     let _lock = lock_out_member(&disk, data_dir)?;
     // The scratch directory is on the disk of the backup, which is renamed out of it.

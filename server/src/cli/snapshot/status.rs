@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use clap::Args;
 use kvorum_disk::RealDisk;
 use kvorum_etcd_data::{DataError, EtcdData};
 use kvorum_machine::{BackupChain, BackupCheck, BackupError, BackupSummary};
@@ -10,26 +11,38 @@ use kvorum_types::{format_size, format_table};
 use serde_json::json;
 
 use super::files::{BackupFiles, check};
+use super::output::SnapshotOutput;
 use crate::cli::process::Failure;
-use crate::config::SnapshotOutput;
 use crate::config::version::VERSIONS;
 use crate::migration::etcd_data;
 
 const HEADINGS: [&str; 5] = ["HASH", "REVISION", "TOTAL KEYS", "TOTAL SIZE", "VERSION"];
 
-pub(crate) fn run(path: &Path, others: &[PathBuf], output: SnapshotOutput) -> Result<(), Failure> {
-    let given = [others, &[path.to_owned()]].concat();
-    given.iter().try_for_each(|path| check("status", path))?;
-    let status = match others.is_empty() && etcd_data::is_database(&RealDisk::new(), path) {
-        true => status_of_etcd(path)?,
-        false => {
-            let BackupSummary { hash, revision, change_count, bytes, .. } = verified(&given)?;
-            let version = VERSIONS.storage.to_owned();
-            Status { hash, revision, key_count: change_count, bytes, version }
-        }
-    };
-    out!("{}", describe(&status, output));
-    Ok(())
+/// Verify a backup file, and print a summary
+#[derive(Args, Debug)]
+pub(in crate::cli) struct SnapshotStatus {
+    /// The backup. An increment needs the files that it continues: give them too, or keep them in its directory
+    #[arg(required = true, value_name = "FILE")]
+    files: Vec<PathBuf>,
+    /// The output format
+    #[arg(short, long, value_name = "FORMAT", default_value = "simple")]
+    write_out: SnapshotOutput,
+}
+
+impl SnapshotStatus {
+    pub(super) fn run(&self) -> Result<(), Failure> {
+        self.files.iter().try_for_each(|path| check("status", path))?;
+        let status = match &self.files[..] {
+            [path] if etcd_data::is_database(&RealDisk::new(), path) => status_of_etcd(path)?,
+            files => {
+                let BackupSummary { hash, revision, change_count, bytes, .. } = verified(files)?;
+                let version = VERSIONS.storage.to_owned();
+                Status { hash, revision, key_count: change_count, bytes, version }
+            }
+        };
+        out!("{}", describe(&status, self.write_out));
+        Ok(())
+    }
 }
 
 /// The statistics of a backup that etcdutl shows.

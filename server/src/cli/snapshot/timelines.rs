@@ -7,8 +7,9 @@ use serde_json::json;
 
 use super::new_cluster::local_time;
 use super::opened::Opened;
+use super::output::SnapshotOutput;
+use super::selection::LocationRequest;
 use crate::cli::process::Failure;
-use crate::config::{LocationCommand, SnapshotOutput};
 
 const HEADINGS: [&str; 7] =
     ["CLUSTER", "FROM", "TO", "FROM REVISION", "TO REVISION", "SIZE", "RESTORED FROM"];
@@ -42,8 +43,8 @@ impl Role {
     }
 }
 
-pub(crate) fn list(command: &LocationCommand, output: SnapshotOutput) -> Result<(), Failure> {
-    let opened = Opened::of(command)?;
+pub(crate) fn list(request: &LocationRequest, output: SnapshotOutput) -> Result<(), Failure> {
+    let opened = Opened::of(request)?;
     let timelines = opened.timelines()?;
     let record = timelines.record().ok();
     let listed = match &opened.selection.timeline {
@@ -137,8 +138,8 @@ fn tree(timelines: &Timelines, record: Option<&Record>) -> String {
 }
 
 /// Makes the timeline of `--backup-cluster` current, and records all others as ended.
-pub(crate) fn set_current(command: &LocationCommand) -> Result<(), Failure> {
-    let opened = Opened::of(command)?;
+pub(crate) fn set_current(request: &LocationRequest) -> Result<(), Failure> {
+    let opened = Opened::of(request)?;
     let timelines = opened.timelines()?;
     let timeline = timelines.choose(&opened.selection.timeline).map_err(opened.failed())?.timeline;
     let Some(span) = timeline.newest_span() else {
@@ -167,8 +168,8 @@ pub(crate) fn set_current(command: &LocationCommand) -> Result<(), Failure> {
     Ok(())
 }
 
-pub(crate) fn prune(command: &LocationCommand, is_confirmed: bool) -> Result<(), Failure> {
-    let opened = Opened::of(command)?;
+pub(crate) fn prune(request: &LocationRequest, is_confirmed: bool) -> Result<(), Failure> {
+    let opened = Opened::of(request)?;
     let timelines = opened.timelines()?;
     let pruning = Pruning::of(&timelines, &opened.selection.timeline, opened.selection.now)
         .map_err(opened.failed())?;

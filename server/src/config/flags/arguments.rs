@@ -5,7 +5,8 @@ use std::vec::IntoIter;
 
 use super::ignored::Arity;
 use super::settings::{EtcdOnlySetting, Settings};
-use super::table::{Flag, Kind, find, find_unsupported, nearest};
+use super::spelling::intended_flag;
+use super::table::{Kind, find, find_unsupported, nearest};
 use crate::config::error::ConfigError;
 
 /// Flags of the tools that take no value.
@@ -17,25 +18,10 @@ pub(crate) enum Asked {
     Help,
 }
 
-/// Parses the flags of a subcommand. All flags that only etcd has are refused at once.
-pub(crate) fn read_flags(
-    arguments: Vec<String>,
-    settings: &mut Settings,
-    is_taken: impl Fn(&Flag) -> bool,
-) -> Result<Asked, ConfigError> {
-    let mut etcd_only = Vec::new();
-    let asked = collect_flags(arguments, settings, is_taken, &mut etcd_only)?;
-    if etcd_only.is_empty() {
-        return Ok(asked);
-    }
-    Err(ConfigError::Unsupported(etcd_only.into_iter().map(|flag| flag.source).collect()))
-}
-
 /// Parses flags by Go's rules until there are no more arguments. Flags that only etcd has are added to `etcd_only`.
 pub(crate) fn collect_flags(
     arguments: Vec<String>,
     settings: &mut Settings,
-    is_taken: impl Fn(&Flag) -> bool,
     etcd_only: &mut Vec<EtcdOnlySetting>,
 ) -> Result<Asked, ConfigError> {
     let mut arguments = arguments.into_iter().peekable();
@@ -45,7 +31,7 @@ pub(crate) fn collect_flags(
         if matches!(name.as_str(), "help" | "h") {
             return Ok(Asked::Help);
         }
-        match find(&name).filter(|flag| is_taken(flag)) {
+        match find(&name) {
             Some(flag) => {
                 let is_switch = flag.kind == Kind::Switch;
                 let value = take_value(&name, value, is_switch, &mut arguments)?;
@@ -86,7 +72,7 @@ fn split_flag(
 }
 
 /// Splits `name=value`, with any number of dashes before it.
-pub(crate) fn name_and_value(flag: &str) -> (&str, Option<String>) {
+fn name_and_value(flag: &str) -> (&str, Option<String>) {
     let flag = flag.trim_start_matches('-');
     flag.split_once('=').map_or((flag, None), |(name, value)| (name, Some(value.to_owned())))
 }
@@ -108,6 +94,40 @@ pub(crate) fn command_first(words: Vec<String>) -> Vec<String> {
         rest.extend(value);
     }
     command.into_iter().chain(rest).chain(words).collect()
+}
+
+/// Separates the flags of a member, with their values, from the other words of a subcommand. Returns the other words first.
+///
+/// A flag for which `is_own` holds stays with the subcommand, and gets two dashes. A mistyped flag of a member counts as the member's,
+/// so that the error can name the nearest one.
+pub(crate) fn split_member_flags(
+    words: Vec<String>,
+    is_own: impl Fn(&str) -> bool,
+) -> (Vec<String>, Vec<String>) {
+    let is_members = |name: &str| {
+        find(name).is_some()
+            || find_unsupported(name).is_some()
+            || intended_flag(&[name.to_owned()]).is_some()
+    };
+    let mut others = Vec::new();
+    let mut member_flags = Vec::new();
+    let mut words = words.into_iter();
+    while let Some(word) = words.next() {
+        let (name, _) = name_and_value(&word);
+        if !word.starts_with('-') {
+            others.push(word);
+        } else if is_own(name) {
+            others.push(format!("--{}", word.trim_start_matches('-')));
+            others.extend(takes_next_word(&word).then(|| words.next()).flatten());
+        } else if is_members(name) {
+            let value = takes_next_word(&word).then(|| words.next()).flatten();
+            member_flags.push(word);
+            member_flags.extend(value);
+        } else {
+            others.push(word);
+        }
+    }
+    (others, member_flags)
 }
 
 fn take_value(

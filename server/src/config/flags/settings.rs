@@ -84,6 +84,20 @@ impl Diagnostics {
 }
 
 impl Settings {
+    /// The values that a subcommand was given for these flags of a member.
+    pub(crate) fn of_flags<'a>(
+        flags: impl IntoIterator<Item = (&'a str, &'a Option<String>)>,
+    ) -> Settings {
+        let mut settings = Settings::default();
+        for (name, value) in flags {
+            if let Some(value) = value {
+                let flag = find(name).expect("the table has each flag that a subcommand shares");
+                settings.set_from_flag(flag, value.clone());
+            }
+        }
+        settings
+    }
+
     /// Sets a value from the command line. As in etcd, the last one wins, and an empty list of URLs changes nothing.
     pub(crate) fn set_from_flag(&mut self, flag: &'static Flag, value: String) {
         if flag.kind == Kind::Urls && value.is_empty() {

@@ -83,7 +83,7 @@ impl Default for MemberConfig {
 
 impl MemberConfig {
     /// Reads the topics that say who and where a member is. They are all that a restore or a conversion needs.
-    pub(super) fn read_identity(settings: &Settings) -> Result<MemberConfig, ConfigError> {
+    pub(crate) fn read_identity(settings: &Settings) -> Result<MemberConfig, ConfigError> {
         let name = settings.text("name").unwrap_or(DEFAULT_NAME).to_owned();
         let network = network::read(settings)?;
         Ok(MemberConfig {

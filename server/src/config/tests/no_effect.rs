@@ -3,7 +3,6 @@
 use std::fs;
 
 use super::values::{Environment, refusal, run, serve};
-use crate::config::*;
 
 /// Asserts that the settings give a warning about `source`, and are those of `same`.
 fn assert_ignored(line: &str, environment: Environment<'_>, source: &str, same: &str) {
@@ -105,13 +104,4 @@ fn settings_of_the_bootstrap_are_ignored_on_the_data_of_an_etcd() {
 fn the_password_of_a_discovery_is_not_logged() {
     let notes = run("--discovery-user a:secret --discovery-password secret", &[]).unwrap().notes;
     assert!(notes.len() == 2 && !notes.concat().contains("secret"), "{notes:?}");
-}
-
-#[test]
-fn flags_may_stand_in_front_of_a_snapshot_command() {
-    let command = run("--data-dir /d snapshot restore b.db", &[]).unwrap().command;
-    let Command::Snapshot(SnapshotCommand::Restore(restore)) = command else {
-        panic!("{command:?}")
-    };
-    assert_eq!(restore.member.0.storage.data_dir.to_str(), Some("/d"));
 }

@@ -1,7 +1,6 @@
-//! Tests of the sources of settings: flags, variables, and the commands that take them.
+//! Tests of the sources of settings: flags and variables.
 
 use std::ffi::OsString;
-use std::path::PathBuf;
 
 use super::values::{Environment, refusal, run, serve};
 use crate::config::flags::table::{FLAGS, UNSUPPORTED_VALUES};
@@ -182,59 +181,6 @@ fn the_help_names_the_deepest_nesting_of_transactions() {
     let levels = kvorum_proto::txn::LEVELS_MAX;
     assert!(flag.help.contains(&format!("Above {levels} ")), "{}", flag.help);
     assert!(flag.help.contains(&format!("ends at {levels} levels")), "{}", flag.help);
-}
-
-#[test]
-fn subcommands_are_read() {
-    let cases = [("dev", 1), ("dev --members 3", 3), ("dev --members=5 --log-level info", 5)];
-    for (line, expected) in cases {
-        match run(line, &[]).unwrap().command {
-            Command::Dev(dev) => assert_eq!(dev.options.member_count, expected, "{line}"),
-            other => panic!("{line}: {other:?}"),
-        }
-    }
-    match run("dev --tls --members 2", &[]).unwrap().command {
-        Command::Dev(dev) => assert!(dev.tls && dev.options.member_count == 2),
-        other => panic!("{other:?}"),
-    }
-    for line in
-        ["dev --members", "dev --members 0", "dev --tls=x", "dev --members=10", "dev --member 3"]
-    {
-        assert!(
-            matches!(run(line, &[]), Err(RequestError::Config(ConfigError::Usage(_)))),
-            "{line}"
-        );
-    }
-    match run("wal verify /d", &[]).unwrap().command {
-        Command::Wal(command) => {
-            let expected = WalCommand { action: WalAction::Verify, dir: PathBuf::from("/d") };
-            assert_eq!(command, expected);
-        }
-        other => panic!("{other:?}"),
-    }
-    for line in ["wal", "wal dump", "wal show /d", "wal dump /d /e"] {
-        assert!(
-            matches!(run(line, &[]), Err(RequestError::Config(ConfigError::Usage(_)))),
-            "{line}"
-        );
-    }
-}
-
-#[test]
-fn the_help_of_a_subcommand_is_no_error() {
-    for line in [
-        "help snapshot restore",
-        "dev -h",
-        "migrate --help",
-        "migrate back --help",
-        "snapshot --help",
-        "wal -help",
-    ] {
-        match run(line, &[]).unwrap().command {
-            Command::Print(text) => assert!(text.starts_with("usage: kvorum "), "{line}: {text}"),
-            other => panic!("{line}: {other:?}"),
-        }
-    }
 }
 
 #[test]

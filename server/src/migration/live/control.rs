@@ -22,7 +22,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 use super::error::{MigrateError, Result};
-use crate::config::{FollowAction, FollowRequest};
+use super::settings::{FollowAction, FollowRequest};
 use crate::platform::DirAlias;
 
 /// The name of the socket.

@@ -12,7 +12,7 @@ use prost::Message;
 use tonic::{Code, Status};
 
 use super::error::{MigrateError, Result};
-use crate::config::{SourceSettings, SourceUser};
+use crate::migration::access::{SourceSettings, SourceUser};
 use crate::migration::relay::{API_VERSION, Accounts, AuthStatus, EVERY_KEY, revision_request};
 
 /// Time limit for a call that reads all data.

@@ -18,7 +18,8 @@ use tracing::info;
 use super::error::{MigrateError, Result};
 use super::origin;
 use super::remote::{Remote, WORK_TIME_MAX};
-use crate::config::{ClusterState, FollowArguments, MemberConfig};
+use super::settings::LiveSettings;
+use crate::config::{ClusterState, MemberConfig};
 use crate::migration::conversion::{Conversion, Purpose};
 use crate::migration::etcd_data::{self, Source};
 use crate::net::sockets::check_free;
@@ -38,7 +39,7 @@ const UNRESPONSIVE_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// Creates the data directory from a backup of the etcd, unless an earlier run has done so. A member that joins the cluster
 /// gets its data from there.
-pub(crate) async fn prepare(settings: &FollowArguments) -> Result<()> {
+pub(crate) async fn prepare(settings: &LiveSettings) -> Result<()> {
     let config = &settings.member;
     let data_dir = &config.storage.data_dir;
     if data_dir.join(MEMBER).exists() && data_dir.join(origin::FILE).exists() {
@@ -109,7 +110,7 @@ async fn resume(config: &MemberConfig) -> Result<()> {
 }
 
 /// Deletes the data of the new member, so that [`prepare`] begins again.
-pub(crate) fn delete_member(settings: &FollowArguments) -> Result<()> {
+pub(crate) fn delete_member(settings: &LiveSettings) -> Result<()> {
     let data_dir = &settings.member.storage.data_dir;
     let member = data_dir.join(MEMBER);
     let deleted = data_dir.join(DELETED);

@@ -23,7 +23,8 @@ use super::remote::Remote;
 use super::source::Source;
 use super::target::Target;
 use super::{origin, take_over};
-use crate::config::{MemberConfig, ServerUrl, SourceSettings, SourceUser};
+use crate::config::{MemberConfig, ServerUrl};
+use crate::migration::access::{SourceSettings, SourceUser};
 use crate::migration::relay::{
     Order, OrderKind, Refusal, Relay, UpstreamSlot, has_other_alarm, phase_of,
 };

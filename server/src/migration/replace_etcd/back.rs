@@ -9,9 +9,10 @@ use super::etcd_service::EtcdService;
 use super::export::{self, RestoreTool};
 use super::plan::{BACK, Plan};
 use super::record::{Record, Stage};
+use super::settings::ReplaceEtcdSettings;
 use super::settings_file::SettingsFile;
 use super::systemctl::{self, KVORUM, Unit};
-use crate::config::{MemberConfig, ReplaceEtcdSettings};
+use crate::config::MemberConfig;
 use crate::storage::dirs::{Dirs, free_name};
 use crate::storage::leftovers;
 

@@ -9,7 +9,8 @@ use kvorum_policy::migration::host::{Facts, HOST_FENCE};
 use kvorum_proto::api::etcdserverpb as pb;
 
 use super::Failure;
-use crate::config::{Address, MemberConfig, ReplaceEtcdSettings, ServerUrl};
+use super::settings::ReplaceEtcdSettings;
+use crate::config::{Address, MemberConfig, ServerUrl};
 
 /// The time limit of each call. A member without a quorum lets calls wait.
 const CALL_TIME_MAX: Duration = Duration::from_secs(7);

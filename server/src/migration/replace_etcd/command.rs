@@ -5,9 +5,9 @@ use std::path::Path;
 use kvorum_disk::{Disk, RealDisk};
 
 use super::Failure;
+use super::settings::ReplaceEtcdSettings;
 use super::systemctl::{KVORUM, Unit};
 use super::{back, forward};
-use crate::config::ReplaceEtcdSettings;
 
 /// Keeps a second run of the command out.
 const LOCK: &str = "/run/kvorum-replace-etcd.lock";

@@ -7,9 +7,9 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use super::Failure;
+use super::etcd_settings::EtcdSettings;
 use super::record::{Record, Stage};
 use super::systemctl::Unit;
-use crate::config::EtcdSettings;
 use crate::platform::{ServiceProcess, processes_in};
 
 /// The path of the database in etcd's data directory.

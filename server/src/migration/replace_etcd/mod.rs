@@ -20,15 +20,18 @@ mod cluster;
 mod command;
 mod etcd_dirs;
 mod etcd_service;
+mod etcd_settings;
 mod export;
 mod forward;
 mod paths;
 mod plan;
 mod record;
+mod settings;
 mod settings_file;
 mod systemctl;
 
 pub(crate) use command::run;
+pub(crate) use settings::ReplaceEtcdSettings;
 
 /// The error that ends the command. It is only printed, so any error converts to it.
 type Failure = Box<dyn std::error::Error + Send + Sync>;

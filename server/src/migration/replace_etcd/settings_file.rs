@@ -13,6 +13,7 @@ use kvorum_disk::{RealDisk, write_atomically};
 use kvorum_types::decode_text;
 
 use super::Failure;
+use super::etcd_settings::config_of_variables;
 use super::systemctl::{KVORUM, Unit};
 use crate::config::MemberConfig;
 
@@ -77,7 +78,7 @@ impl SettingsFile {
 
     /// The settings with which `kvorum.service` starts.
     pub(super) fn config(&self) -> Result<Box<MemberConfig>, Failure> {
-        let config = MemberConfig::of_variables(self.variables());
+        let config = config_of_variables(self.variables());
         let config = config.map_err(|error| format!("with the settings in {PATH}: {error}"))?;
         // The service has another working directory than this command.
         let dirs =

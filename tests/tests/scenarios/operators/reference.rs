@@ -71,7 +71,10 @@ fn the_page_on_kvorum_is_its_help() {
     let mut commands: Vec<&str> = usages.filter(|word| !word.starts_with(['-', '['])).collect();
     commands.dedup();
     for command in commands {
-        page += &section(&format!("## kvorum {command}"), &help(&format!("kvorum {command}")));
+        let command = format!("kvorum {command}");
+        let text = help(&command);
+        page += &section(&format!("## {command}"), &text);
+        page += &subcommand_sections(&command, &text);
     }
     assert_current("docs/reference/kvorum.md", &page);
 }
@@ -85,8 +88,8 @@ fn subcommand_sections(parent: &str, parent_help: &str) -> String {
     for name in rows.filter_map(|row| row.split(' ').next()).filter(|name| *name != "help") {
         let command = format!("{parent} {name}");
         let text = help(&command);
-        // Every help repeats the global options, which the page shows once.
-        let (before, global) = text.split_once("Global options").unwrap();
+        // Every help of `kvorumctl` repeats the global options, which the page shows once.
+        let (before, global) = text.split_once("Global options").unwrap_or((&text, ""));
         let after = global.split_once("\n\n").unwrap_or_default().1;
         let marks = "#".repeat(command.split(' ').count());
         sections += &section(&format!("{marks} {command}"), &format!("{before}{after}"));

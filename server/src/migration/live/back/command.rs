@@ -11,10 +11,11 @@ use super::guard::Guard;
 use super::hand_over::Attempt;
 use super::members::Members;
 use super::precheck::{check_alarms, check_data, check_is_copy, check_users, print_omissions};
-use crate::config::{BackSettings, BackTarget, SourceSettings};
+use crate::migration::access::SourceSettings;
 use crate::migration::live::error::{BackError, Result};
 use crate::migration::live::remote::Remote;
 use crate::migration::live::replica::Replay;
+use crate::migration::live::settings::{BackSettings, BackTarget};
 
 /// Number of revisions that are replayed between two polls.
 const BATCH_MAX: usize = 256;

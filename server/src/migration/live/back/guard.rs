@@ -9,7 +9,7 @@ use kvorum_auth::{AuthState, Change, ROOT, Secret};
 use kvorum_client::{Error, EtcdError};
 use tonic::Code;
 
-use crate::config::SourceUser;
+use crate::migration::access::SourceUser;
 use crate::migration::live::error::Result;
 use crate::migration::live::remote::Remote;
 use crate::migration::relay::revision_request;

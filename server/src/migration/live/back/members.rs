@@ -10,7 +10,7 @@ use kvorum_proto::admin::{
 use tokio::time::{sleep, timeout};
 use tonic::Code;
 
-use crate::config::SourceUser;
+use crate::migration::access::SourceUser;
 use crate::migration::live::error::{BackError, MigrateError, Result};
 use crate::migration::live::remote::{Remote, RemoteMember};
 

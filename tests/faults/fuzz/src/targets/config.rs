@@ -99,7 +99,7 @@ fn check_variables(
 
 /// The initial inputs.
 pub fn seeds() -> Vec<Vec<u8>> {
-    let lines: [&str; 12] = [
+    let lines: [&str; 9] = [
         "",
         "--name=a\n--data-dir=/d\n--initial-cluster=a=http://h:2380,b=http://g:2380\n\
          --initial-advertise-peer-urls=http://h:2380\n--initial-cluster-state=existing",
@@ -111,10 +111,6 @@ pub fn seeds() -> Vec<Vec<u8>> {
         "--auto-compaction-retention=30m\n--pre-vote=false\n--unsafe-no-fsync",
         "--heartbeat-interval=10\n--election-timeout=50\n--max-request-bytes=8",
         "--client-cert-auth\n--enable-v2=true\0ETCD_ENABLE_PPROF=1",
-        "dev\n--members\n3\n--log-level=warn",
-        "wal\nverify\n/d/member/wal",
-        "snapshot\nrestore\nfile.db\n--name=m1\n--data-dir=/d\n--bump-revision=7\n\
-         --mark-compacted",
         "--help",
     ];
     lines.iter().map(|line| line.as_bytes().to_vec()).collect()

@@ -3,14 +3,11 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use super::serve::{Sources, member};
-use crate::config::error::ConfigError;
 use crate::config::flags::arguments::collect_flags;
 use crate::config::flags::settings::{Settings, variable_name};
 use crate::config::flags::table::{DEFAULT_CLIENT_URL, find};
-use crate::config::model::MemberConfig;
-use crate::config::model::auth::TokenOptions;
-use crate::config::request_error::RequestError;
+use crate::config::sources::{Sources, member};
+use crate::config::{ConfigError, MemberConfig, RequestError, TokenOptions};
 
 /// The flags that are about etcd's own files or its first start. kvorum.service does not get them.
 const LEFT_OUT: [&str; 6] = [
@@ -26,18 +23,18 @@ const LEFT_OUT: [&str; 6] = [
 const LOG_DIR: &str = "/var/log/kvorum";
 
 /// The settings of a running etcd.
-pub(crate) struct EtcdSettings {
+pub(super) struct EtcdSettings {
     /// As kvorum understands them. Relative paths are relative to etcd's working directory.
-    pub(crate) config: Box<MemberConfig>,
+    pub(super) config: Box<MemberConfig>,
     /// The variables that give `kvorum.service` the same settings.
-    pub(crate) variables: BTreeMap<String, String>,
+    pub(super) variables: BTreeMap<String, String>,
     /// The settings that have no effect in kvorum.
-    pub(crate) warnings: Vec<String>,
+    pub(super) warnings: Vec<String>,
 }
 
 impl EtcdSettings {
     /// Reads the flags, the variables and the configuration file of an etcd, whose working directory must be the current one.
-    pub(crate) fn read(
+    pub(super) fn read(
         arguments: Vec<String>,
         mut environment: BTreeMap<String, String>,
         data_dir: &Path,
@@ -51,7 +48,7 @@ impl EtcdSettings {
         environment.remove("ETCD_DATA_DIR");
         let mut given = Settings::default();
         let mut etcd_only = Vec::new();
-        collect_flags(arguments, &mut given, |_| true, &mut etcd_only)?;
+        collect_flags(arguments, &mut given, &mut etcd_only)?;
         let data_dir_flag = find("data-dir").expect("it is in the table");
         given.set_from_flag(data_dir_flag, data_dir.display().to_string());
         let Sources { settings, mut diagnostics, .. } =
@@ -72,15 +69,13 @@ impl EtcdSettings {
     }
 }
 
-impl MemberConfig {
-    /// The settings of a member that gets these variables, and no flags.
-    pub(crate) fn of_variables(
-        variables: BTreeMap<String, String>,
-    ) -> Result<Box<MemberConfig>, RequestError> {
-        let Sources { settings, mut diagnostics, .. } =
-            Sources::read(Settings::default(), Vec::new(), variables)?;
-        member(&settings, &mut diagnostics)
-    }
+/// The settings of a member that gets these variables, and no flags.
+pub(super) fn config_of_variables(
+    variables: BTreeMap<String, String>,
+) -> Result<Box<MemberConfig>, RequestError> {
+    let Sources { settings, mut diagnostics, .. } =
+        Sources::read(Settings::default(), Vec::new(), variables)?;
+    member(&settings, &mut diagnostics)
 }
 
 fn variables(settings: &Settings) -> BTreeMap<String, String> {
@@ -119,7 +114,7 @@ mod tests {
         let environment = environment.iter().map(|(name, value)| ((*name).into(), (*value).into()));
         let etcd =
             EtcdSettings::read(arguments, environment.collect(), Path::new("/no/data")).unwrap();
-        MemberConfig::of_variables(etcd.variables.clone()).unwrap();
+        config_of_variables(etcd.variables.clone()).unwrap();
         etcd.variables.iter().map(|(name, value)| format!("{name}={value}")).collect()
     }
 

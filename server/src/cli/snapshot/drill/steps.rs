@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use clap::Args;
 use http::Request;
 use http::header::HOST;
 use kvorum_client::http1;
@@ -16,11 +17,14 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::expected::Expected;
-use crate::cli::process::{Failure, Signals, exit_code};
-use crate::cli::snapshot::{Progress, Source, install, location, restore};
-use crate::config::{
-    DrillSettings, InitialCluster, LocationCommand, MemberConfig, RestoreArguments, ServerUrl,
-};
+use crate::cli::argument_error::ArgumentError;
+use crate::cli::process::{Failure, Signals, exit_code, on_runtime};
+use crate::cli::snapshot::new_cluster::{RestoreSettings, install};
+use crate::cli::snapshot::restore::restore_files;
+use crate::cli::snapshot::selection::{Backup, BackupArguments, LocationRequest};
+use crate::cli::snapshot::{Progress, Source, location};
+use crate::cli::switch::EtcdSwitch;
+use crate::config::{InitialCluster, MemberConfig, ServerUrl};
 use crate::embed::builder::Builder;
 use crate::embed::server::Server;
 use crate::storage::staging::Staging;
@@ -35,24 +39,40 @@ const READ_TIME_MAX: Duration = Duration::from_secs(30);
 /// Size limit of the answer to a health check.
 const ANSWER_BYTES_MAX: usize = 64 * 1024;
 
-/// The subject of a drill.
-pub(crate) enum Subject {
-    Files(DrillSettings),
-    Location(Box<LocationCommand>),
+/// Prove that a backup can be restored, with a temporary member
+#[derive(Args, Debug)]
+pub(in crate::cli) struct Drill {
+    /// Accept a file whose digest is missing or wrong
+    #[arg(long, etcd_switch())]
+    skip_hash_check: bool,
+    #[command(flatten)]
+    backup: BackupArguments,
 }
 
-/// Runs a drill until its end, or until a signal.
-pub(crate) async fn run(subject: Subject) -> Result<ExitCode, Failure> {
-    Ok(exit_code(run_until(subject, Signals::listen()?).await))
+impl Drill {
+    /// Runs the drill until its end, or until a signal.
+    pub(in crate::cli::snapshot) fn run(&self) -> Result<ExitCode, ArgumentError> {
+        let backup = self.backup.backup()?;
+        if self.skip_hash_check && matches!(backup, Backup::Location(_)) {
+            return Err(ArgumentError::Usage("--skip-hash-check needs a file, not a location"));
+        }
+        Ok(on_runtime(async {
+            Ok(exit_code(run_until(backup, self.skip_hash_check, Signals::listen()?).await))
+        }))
+    }
 }
 
-async fn run_until(subject: Subject, mut signals: Signals) -> Result<(), Failure> {
+async fn run_until(
+    backup: Backup,
+    skip_hash_check: bool,
+    mut signals: Signals,
+) -> Result<(), Failure> {
     let dir = TempDir::with_prefix("kvorum-drill-")
         .map_err(|error| format!("cannot make a temporary directory: {error}"))?;
     let path = dir.path().to_owned();
-    let drilling = spawn_blocking(move || match subject {
-        Subject::Files(settings) => drill_files(settings, &path),
-        Subject::Location(command) => drill_location(&command, &path),
+    let drilling = spawn_blocking(move || match backup {
+        Backup::Files(files) => drill_files(&files, skip_hash_check, &path),
+        Backup::Location(request) => drill_location(&request, &path),
     });
     tokio::select! {
         outcome = drilling => outcome?,
@@ -64,18 +84,16 @@ async fn run_until(subject: Subject, mut signals: Signals) -> Result<(), Failure
     }
 }
 
-fn drill_files(settings: DrillSettings, dir: &Path) -> Result<(), Failure> {
-    let DrillSettings { path, others, skip_hash_check } = settings;
-    drill(&path.display().to_string(), dir, |empty| {
-        let expected =
-            Expected::of(&[&others[..], std::slice::from_ref(&path)].concat(), skip_hash_check, 0)?;
-        restore::restore(&RestoreArguments { path: path.clone(), others, skip_hash_check, ..empty })
-            .map(|()| expected)
+fn drill_files(files: &[PathBuf], skip_hash_check: bool, dir: &Path) -> Result<(), Failure> {
+    let last = files.last().expect("a backup has a file");
+    drill(&last.display().to_string(), dir, |empty| {
+        let expected = Expected::of(files, skip_hash_check, 0)?;
+        restore_files(files, &RestoreSettings { skip_hash_check, ..empty }).map(|()| expected)
     })
 }
 
-fn drill_location(command: &LocationCommand, dir: &Path) -> Result<(), Failure> {
-    location::each_state(command, &mut |name, source| {
+fn drill_location(request: &LocationRequest, dir: &Path) -> Result<(), Failure> {
+    location::each_state(request, &mut |name, source| {
         drill(&name, dir, |empty| {
             let expected = Expected::of_source(&source, 0)?;
             let Source::Kvorum(state) = source else {
@@ -107,14 +125,12 @@ fn passed(name: &str, expected: &Expected, took: Duration) -> String {
 fn drill(
     name: &str,
     dir: &Path,
-    restore: impl FnOnce(RestoreArguments) -> Result<Expected, Failure>,
+    restore: impl FnOnce(RestoreSettings) -> Result<Expected, Failure>,
 ) -> Result<(), Failure> {
     let started = Instant::now();
     let config = member(dir)?;
     let data_dir = config.storage.data_dir.clone();
-    let empty = RestoreArguments {
-        path: PathBuf::new(),
-        others: Vec::new(),
+    let empty = RestoreSettings {
         member: Box::new(config.clone()),
         skip_hash_check: false,
         bump_revision: 0,

@@ -13,4 +13,4 @@ mod expected;
 mod steps;
 
 pub(crate) use expected::Expected;
-pub(crate) use steps::{Subject, run};
+pub(super) use steps::Drill;

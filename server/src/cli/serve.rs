@@ -1,11 +1,4 @@
-//! Entry point of the executable `kvorum`: `kvorum [flags]`, `kvorum dev`, `kvorum wal`, `kvorum snapshot`,
-//! `kvorum inspect`, `kvorum forget`, `kvorum witness`, `kvorum location`, `kvorum migrate`, `kvorum replace-etcd`.
-//!
-//! | exit code | after |
-//! |---|---|
-//! | 0 | SIGTERM or SIGINT; a printed text such as `--help`; as in etcd, a member without autopilot that was removed |
-//! | 1 | a member that did not start or that stopped because of an error; a corrupt log |
-//! | 2 | an invalid command line |
+//! `kvorum [flags]`: the process of a member, from its flags to its exit code.
 
 use std::ffi::OsString;
 use std::future::pending;
@@ -17,124 +10,44 @@ use kvorum_client::secrets;
 use kvorum_consensus::FatalError::Hung;
 use kvorum_heap::Heap;
 use kvorum_policy::membership::scale_down::LEAVE_TIME_MAX;
-use tokio::runtime;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
-use super::drill::Subject;
+use super::argument_error::ArgumentError;
 use super::obstacles::{explain, refuse_private_tmp};
-use super::process::{
-    Failure, Signals, catch_if_init, exit, exit_code, failed, raise_descriptor_limit, removed,
-};
-use super::snapshot::{dump, location, restore, salvage, status};
-use super::{dev, drill, inspect, systemd, wal};
-use crate::config::{
-    Action, Diagnostics, FollowArguments, LocationAction, LogConfig, LogFormat, MemberConfig,
-    RequestError, SnapshotAction, SourceSettings, parse_action, similar_command, version,
-};
+use super::process::{Failure, Signals, exit, failed, on_runtime, removed};
+use super::systemd;
+use crate::config::sources::{self, Serve};
+use crate::config::{Diagnostics, LogFormat, MemberConfig, version};
 use crate::embed::builder::Builder;
 use crate::embed::server::Server;
 use crate::limits::memory;
 use crate::member::core_thread::STOP_TIME_MAX;
 use crate::member::error::FatalError;
-use crate::migration::live::MigrateError;
+use crate::migration::access::SourceSettings;
+use crate::migration::live::{self, LiveSettings, MigrateError};
 use crate::migration::relay::Relay;
-use crate::migration::{live, replace_etcd};
 use crate::telemetry::logging;
 
-/// Runs the executable with these arguments (without its name) and this environment. Secrets among the arguments of the process
-/// are overwritten, so that the process list does not show them.
-pub fn run(
-    arguments: impl IntoIterator<Item = OsString>,
-    environment: impl IntoIterator<Item = (OsString, OsString)>,
-) -> ExitCode {
-    run_collected(arguments.into_iter().collect(), environment.into_iter().collect())
-}
-
-/// It is not generic, so the commands are compiled with this crate, and not with each caller.
-fn run_collected(arguments: Vec<OsString>, environment: Vec<(OsString, OsString)>) -> ExitCode {
-    let action = match parse_action(arguments.clone(), environment.clone()) {
-        Ok(action) => action,
-        Err(error) => return refuse_arguments(&arguments, &error),
-    };
-    // A member may execute itself again with its arguments, so `run_member` hides them after that.
-    let is_member = matches!(action, Action::Serve(..) | Action::Follow(..));
-    if !is_member {
-        secrets::hide_in_process_list();
-    }
-    if !is_member
-        && !matches!(action, Action::Dev(_))
-        && let Err(error) = catch_if_init()
-    {
-        return failed(error);
-    }
-    match action {
-        Action::Print(text) => {
+/// Runs a member with these flags. With a `source`, the member replays that etcd until it takes over from it.
+pub(super) fn run(
+    flags: Vec<String>,
+    environment: &[(OsString, OsString)],
+    source: Option<SourceSettings>,
+) -> Result<ExitCode, ArgumentError> {
+    let (member, diagnostics) = match sources::parse(flags, environment.to_vec())? {
+        Serve::Member(member, diagnostics) => (member, diagnostics),
+        Serve::Print(text) => {
             out!("{text}");
-            ExitCode::SUCCESS
+            return Ok(ExitCode::SUCCESS);
         }
-        Action::Inspect(settings) => exit_code(inspect::inspect(&settings)),
-        Action::Forget(settings) => {
-            on_runtime(async { Ok(exit_code(inspect::forget(&settings).await)) })
+    };
+    Ok(match source {
+        None => run_member(&member, diagnostics, environment, serve(&member)),
+        Some(source) => {
+            let settings = LiveSettings { source, member };
+            run_member(&settings.member, diagnostics, environment, serve_after(&settings))
         }
-        #[cfg(feature = "backup")]
-        Action::Witness(command) => exit_code(super::witness::run(&command)),
-        #[cfg(not(feature = "backup"))]
-        Action::Witness(_) => {
-            exit_code(Err("kvorum-server is built without the feature `backup`".into()))
-        }
-        Action::Wal(command) => wal::run(&command),
-        Action::Snapshot(action) => run_snapshot(action),
-        Action::Convert(arguments) => exit_code(crate::migration::offline::run(&arguments)),
-        Action::Follower(request) => live::ask(&request),
-        Action::MigrateBack(settings) => on_runtime(live::migrate_back(&settings).map(Ok)),
-        Action::ReplaceEtcd(settings) => {
-            on_runtime(async { Ok(exit_code(replace_etcd::run(&settings).await)) })
-        }
-        Action::Dev(arguments) => {
-            let log = LogConfig { names_threads: true, ..LogConfig::of(arguments.log) };
-            if let Err(error) = logging::start(&log) {
-                return failed(error);
-            }
-            on_runtime(dev::run(arguments))
-        }
-        Action::DevControl(command) => exit_code(dev::send(&command)),
-        Action::Serve(config, diagnostics) => {
-            run_member(&config, diagnostics, &environment, serve(&config))
-        }
-        Action::Follow(arguments, diagnostics) => {
-            run_member(&arguments.member, diagnostics, &environment, serve_after(&arguments))
-        }
-    }
-}
-
-/// Reports an invalid command line, with a suggestion if its first word looks like a mistyped subcommand.
-fn refuse_arguments(arguments: &[OsString], error: &RequestError) -> ExitCode {
-    errln!("kvorum: {error}");
-    let first_word = arguments.first().and_then(|word| word.to_str());
-    if let Some(command) =
-        first_word.filter(|word| !word.starts_with('-')).and_then(similar_command)
-    {
-        errln!("Did you mean `{command}`?");
-    }
-    ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(1))
-}
-
-fn run_snapshot(action: SnapshotAction) -> ExitCode {
-    raise_descriptor_limit();
-    exit_code(match action {
-        SnapshotAction::Status { path, others, output } => status::run(&path, &others, output),
-        SnapshotAction::Restore(arguments) => restore::run(&arguments),
-        SnapshotAction::Salvage(settings) => salvage::run(&settings),
-        SnapshotAction::Drill(settings) => return on_runtime(drill::run(Subject::Files(settings))),
-        SnapshotAction::Location(command) => match &command.action {
-            LocationAction::Dump(prefix) => dump::run(&command, prefix),
-            LocationAction::List(output) => location::list(&command, *output),
-            LocationAction::Restore(arguments) => location::restore(&command, arguments),
-            LocationAction::SetCurrent => location::set_current(&command),
-            LocationAction::Prune { is_confirmed } => location::prune(&command, *is_confirmed),
-            LocationAction::Drill => return on_runtime(drill::run(Subject::Location(command))),
-        },
     })
 }
 
@@ -148,6 +61,7 @@ fn run_member(
     let data_dir = &config.storage.data_dir;
     let settings = &config.resources.memory;
     let restarted = memory::restart_if_needed(data_dir, settings, environment);
+    // A restart needs the real arguments, so they are hidden only now.
     secrets::hide_in_process_list();
     if let Err(error) = prepare(config, sets_log_format) {
         return failed(explain(error, config));
@@ -190,18 +104,6 @@ fn prepare(config: &MemberConfig, sets_log_format: bool) -> Result<(), Failure> 
     Ok(())
 }
 
-/// Runs an async command on a single-threaded runtime.
-fn on_runtime(command: impl Future<Output = Result<ExitCode, Failure>>) -> ExitCode {
-    raise_descriptor_limit();
-    match runtime::Builder::new_current_thread().enable_all().build() {
-        Ok(runtime) => runtime.block_on(command).unwrap_or_else(failed),
-        Err(error) => {
-            errln!("kvorum: cannot start: {error}");
-            ExitCode::FAILURE
-        }
-    }
-}
-
 async fn serve(config: &MemberConfig) -> Result<ExitCode, Failure> {
     let mut signals = Signals::listen()?;
     loop {
@@ -212,7 +114,7 @@ async fn serve(config: &MemberConfig) -> Result<ExitCode, Failure> {
 }
 
 /// Serves as a member that replays an etcd until it takes over from it.
-async fn serve_after(settings: &FollowArguments) -> Result<ExitCode, Failure> {
+async fn serve_after(settings: &LiveSettings) -> Result<ExitCode, Failure> {
     let mut signals = Signals::listen()?;
     loop {
         tokio::select! {

@@ -24,19 +24,40 @@ use crate::config::program::Program;
 use crate::config::request_error::RequestError;
 
 /// The result of reading a member's flags.
-pub(super) enum Serve {
+pub(crate) enum Serve {
     Member(Box<MemberConfig>, Diagnostics),
     /// The help or the version was requested.
     Print(String),
 }
 
-pub(super) fn parse(
+/// Converts the arguments of the process, all of which must be UTF-8.
+pub(crate) fn unicode_arguments(
+    arguments: impl IntoIterator<Item = OsString>,
+) -> Result<Vec<String>, ConfigError> {
+    let not_unicode = |argument: OsString| {
+        ConfigError::NotUnicode(format!("argument {:?}", argument.to_string_lossy()))
+    };
+    arguments.into_iter().map(|argument| argument.into_string().map_err(not_unicode)).collect()
+}
+
+/// Reads the command line of a member, without the program's name, and its environment.
+pub(crate) fn parse(
     arguments: Vec<String>,
     environment: impl IntoIterator<Item = (OsString, OsString)>,
 ) -> Result<Serve, RequestError> {
+    match arguments.first().map(String::as_str) {
+        Some("help") => return Ok(Serve::Print(help::serve_text())),
+        Some("version") if arguments.len() == 1 => {
+            return Ok(Serve::Print(Program::of_process().version()));
+        }
+        Some(command @ ("gateway" | "grpc-proxy")) => {
+            return Err(ConfigError::UnsupportedCommand(command.to_owned()).into());
+        }
+        _ => {}
+    }
     let mut given = Settings::default();
     let mut etcd_only = Vec::new();
-    match collect_flags(arguments, &mut given, |_| true, &mut etcd_only)? {
+    match collect_flags(arguments, &mut given, &mut etcd_only)? {
         Asked::Help => return Ok(Serve::Print(help::serve_text())),
         Asked::Nothing => {}
     }
@@ -59,16 +80,16 @@ pub(super) fn parse(
 }
 
 /// The values of all flags, from the command line, the environment, the configuration file and the packaging.
-pub(super) struct Sources {
-    pub(super) settings: Settings,
-    pub(super) diagnostics: Diagnostics,
+pub(crate) struct Sources {
+    pub(crate) settings: Settings,
+    pub(crate) diagnostics: Diagnostics,
     /// The path of the configuration file.
     file: Option<String>,
 }
 
 impl Sources {
     /// Adds the other sources to the command line, which has set `given` and `etcd_only`.
-    pub(super) fn read(
+    pub(crate) fn read(
         mut given: Settings,
         mut etcd_only: Vec<EtcdOnlySetting>,
         mut environment: BTreeMap<String, String>,
@@ -123,7 +144,7 @@ fn from_file(
 }
 
 /// Reads and checks all settings of a member.
-pub(super) fn member(
+pub(crate) fn member(
     settings: &Settings,
     diagnostics: &mut Diagnostics,
 ) -> Result<Box<MemberConfig>, RequestError> {
