@@ -37,13 +37,16 @@ pub(crate) async fn publish(
     };
     let request = Bytes::from(attributes.encode_to_vec());
     let warnings = clock::repeat_limit();
+    // An automatic restore begins with this member alone, so the releases of the others are not known.
+    let knows_initial_members = !member.is_restoring();
+    let finish = async || !knows_initial_members || raise_new_cluster(&member).await;
     // A proposal that has timed out may still be applied.
     let mut has_proposed = false;
     loop {
         // After a restart the cluster already knows these attributes; only a read barrier is missing.
         if member.reader().members().iter().any(is_mine) {
             match member.read_barrier().await {
-                Ok(()) if has_proposed => return raise_new_cluster(&member).await,
+                Ok(()) if has_proposed => return finish().await,
                 Ok(()) => return true,
                 Err(kvorum_consensus::ReadBarrierError::Stopped) => return false,
                 Err(_) => {
@@ -56,7 +59,7 @@ pub(crate) async fn publish(
         match member.propose(CommandKind::MemberAttributes, request.clone()).await {
             Ok(_) => {
                 info!(name, ?client_urls, "published the member's name and client URLs");
-                return raise_new_cluster(&member).await;
+                return finish().await;
             }
             Err(ProposeError::Stopped) => return false,
             Err(error) => warn_unpublished(&warnings, id, &error, is_foreign()),

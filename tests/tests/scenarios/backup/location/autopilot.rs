@@ -45,6 +45,15 @@ async fn a_cluster_that_loses_all_its_disks_comes_back_again_and_again() {
         );
     }
     assert_eq!(cluster.process(0).log().matches("restored a new cluster").count(), 2);
+    // Regression: the restored member raised the version alone, which shut out members of the previous release.
+    let raises: usize = (0..3)
+        .map(|member| {
+            let log = cluster.process(member).log();
+            let (_, since) = log.split_once("restored a new cluster").unwrap_or_default();
+            since.matches("raising the cluster version").count()
+        })
+        .sum();
+    assert_eq!(raises, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
