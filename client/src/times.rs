@@ -54,7 +54,7 @@ fn parse_at(text: &str, now: &ZonedDateTime) -> Result<Timestamp, String> {
     let time = if let Some(age) = text.strip_suffix("ago") {
         let age = parse_duration(age.trim_end()).map_err(|error| format!("{text:?}: {error}"))?;
         now.timestamp().checked_sub(age).map_err(|_| "that is too long ago")?
-    } else if let Ok(time) = text.parse::<Timestamp>() {
+    } else if let Some(time) = rfc_3339(text) {
         time
     } else if let Some(local) = local_time(text, now.datetime()) {
         let time = zone.to_ambiguous_timestamp(local);
@@ -74,6 +74,13 @@ fn parse_at(text: &str, now: &ZonedDateTime) -> Result<Timestamp, String> {
         return Err(format!("{} is in the future", format_in(time, zone)));
     }
     Ok(time)
+}
+
+/// Reads a time with seconds and an offset. The library also accepts the short forms of ISO 8601, in which the typing error
+/// `10-05` is the hour 10 at the offset -05.
+fn rfc_3339(text: &str) -> Option<Timestamp> {
+    let has_seconds = text.get(11..19).is_some_and(|time| Time::strptime("%H:%M:%S", time).is_ok());
+    text.parse().ok().filter(|_| has_seconds)
 }
 
 /// Reads a date, a time of day, or both.
@@ -139,6 +146,8 @@ mod tests {
             ("26-12-24 22:02", "is no time"),
             ("12-11-26", "is no time"),
             ("25:00", "is no time"),
+            ("2026-12-24 10-05", "is no time"),
+            ("2026-12-24 10:05-11:00", "is no time"),
             ("2026-03-29 02:30", "clocks were changed at 2026-03-29 02:30:00"),
             ("2026-10-25 02:30", "clocks were changed at 2026-10-25 02:30:00"),
             ("9999-12-31 23:59", "is in the future"),
