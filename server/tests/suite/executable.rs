@@ -61,6 +61,7 @@ fn a_mistyped_argument_of_a_subcommand_is_named_with_the_intended_one() {
         ("forget forse none", "forse", "force"),
         ("wal verfy none", "verfy", "verify"),
         ("migrate --form none", "--form", "--from"),
+        ("migrate --from none stray", "stray", "unexpected argument"),
     ];
     if cfg!(feature = "backup") {
         slips.push(("location check file:///none --for witnes", "witnes", "witness"));
@@ -87,6 +88,7 @@ fn a_flag_is_suggested_only_where_it_is_accepted() {
 fn a_slip_with_a_secret_is_refused_without_showing_it() {
     for line in [
         "migrate --from none --user root SESAME",
+        "migrate --from http://127.0.0.1:1 -user root SESAME",
         "migrate --from none --usr=root:SESAME",
         "migrate --from none --auth-token=SESAME",
         "migrate back --from none --to none root:SESAME",

@@ -1,5 +1,6 @@
 //! The texts about a mistyped command line.
 
+use clap::error::{ContextKind, ErrorKind};
 use kvorum_client::secrets::REDACTED;
 
 use super::subcommand;
@@ -33,6 +34,13 @@ pub(super) fn similar_command(word: &str) -> Option<String> {
 /// The message of clap, which quotes the word that it did not expect. That word is hidden if it may be a password.
 pub(super) fn describe(error: &clap::Error, words: &[String]) -> String {
     let mut text = error.render().to_string();
+    // clap takes any stray word after the flags of `migrate` for one of its subcommands.
+    if error.kind() == ErrorKind::ArgumentConflict
+        && let Some(word) = error.get(ContextKind::InvalidSubcommand)
+    {
+        let usage = text.split_once("\n\n").map_or("", |(_, usage)| usage);
+        text = format!("error: unexpected argument '{word}' found\n\n{usage}");
+    }
     for password in possible_passwords(words) {
         text = text.replace(&format!("'{password}'"), &format!("'{REDACTED}'"));
     }
@@ -45,8 +53,8 @@ fn possible_passwords(words: &[String]) -> Vec<&String> {
         return Vec::new();
     }
     let follows_user = |index: usize| match &words[..index] {
-        [.., flag] if flag.starts_with("--user=") => true,
-        [.., flag, _] => flag == "--user",
+        [.., flag] if flag.trim_start_matches('-').starts_with("user=") => true,
+        [.., flag, _] => flag.trim_start_matches('-') == "user",
         _ => false,
     };
     let values = words.iter().enumerate().filter(|(_, word)| !word.starts_with('-'));

@@ -15,6 +15,7 @@ use super::selection::{LocationFlags, LocationRequest};
 use super::status::SnapshotStatus;
 use crate::cli::argument_error::ArgumentError;
 use crate::cli::process::{exit_code, raise_descriptor_limit};
+use crate::cli::switch::EtcdSwitch;
 
 /// Inspect, restore or salvage backups, without a running member
 ///
@@ -40,7 +41,7 @@ pub(in crate::cli) enum Snapshot {
         #[command(flatten)]
         location: WholeLocation,
         /// Remove them; without this flag, the command only shows them
-        #[arg(long)]
+        #[arg(long, etcd_switch())]
         yes: bool,
     },
     Salvage(Salvage),

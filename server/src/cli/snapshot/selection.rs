@@ -6,6 +6,7 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, value_parser};
 
 use crate::cli::argument_error::ArgumentError;
+use crate::cli::switch::EtcdSwitch;
 use crate::config::check_encryption;
 
 /// The flags that open a location.
@@ -18,7 +19,7 @@ pub(crate) struct LocationFlags {
     #[arg(long = "backup-identity", value_name = "FILE", value_parser = identity_file)]
     pub(super) identity_file: Option<PathBuf>,
     /// Allow the credentials of the cloud instance
-    #[arg(long = "backup-instance-credentials")]
+    #[arg(long = "backup-instance-credentials", etcd_switch())]
     pub(super) uses_instance_credentials: bool,
 }
 
