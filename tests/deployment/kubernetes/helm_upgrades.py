@@ -11,13 +11,13 @@ from processes import expect, output, section, wait_for
 from releases import Release, cordoned, kubectl, other_chart, writing
 from sandbox import ROOT
 
-# tests/operator/upgrade/run builds these. Without them, the old image has today's programs.
-OLD_PROGRAMS = ROOT / "target/released/6f36af9"
-OLD_IMAGE = f"{IMAGE}:0.3.0"
+# tests/operator/upgrade/release builds these. Without them, the old image has today's programs.
+OLD_PROGRAMS = ROOT / "target/released/a8c712a"
+OLD_IMAGE = f"{IMAGE}:released"
 
 
 def upgrade_by_helm(pods: Pods) -> None:
-    section("Upgrade a release of 0.3.0 on two nodes: first the chart, then the image")
+    section("Upgrade the chart of 0.3.0 with the last release on two nodes: first the chart, then the image")
     programs = OLD_PROGRAMS if OLD_PROGRAMS.exists() else Path("bin")
     print("the old image has", output(str(programs / "kvorum"), "--version"))
     pods.cluster.load(images.kvorum(OLD_IMAGE, programs))
