@@ -76,7 +76,7 @@ const CLIENT: &[&str] = &[
     "serde_json",
     "sha2",
 ];
-/// What `kvorumctl` needs, and programs that use the client library do not.
+/// Crates of `kvorumctl`, which programs that use the client library do not build.
 const COMMAND_LINE: &[&str] =
     &["base64", "clap", "clap_complete", "console", "hdrhistogram", "indicatif", "strsim"];
 /// Crates that the tests of any package may use.

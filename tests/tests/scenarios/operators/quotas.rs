@@ -78,10 +78,10 @@ async fn a_large_prefix_is_counted_in_several_entries() {
     let before = endpoint.status().await.unwrap().raft_index;
     let quota = Quota { prefix: "/".into(), key_count_max: Some(key_count), ..Quota::default() };
     let usage = cluster.client().with_namespace("a").set_quota(quota).await.unwrap();
-    // The raise of the cluster's version, two steps, and the quota.
+    // Two steps, and the quota.
     assert_eq!(
         (usage.key_count, endpoint.status().await.unwrap().raft_index - before),
-        (key_count, 4)
+        (key_count, 3)
     );
     assert!(endpoint.put("a/new", "").await.unwrap_err().message().contains("40000 are in use"));
 }
