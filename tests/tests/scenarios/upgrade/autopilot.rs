@@ -28,12 +28,11 @@ async fn assert_whole(cluster: &Cluster) {
     cluster.assert_members_agree().await;
 }
 
-/// Bootstraps a cluster of one version, changes member 1 to the `other` version, and wipes member 2 twice. It returns with
+/// Starts a cluster of one version, changes member 1 to the `other` version, and wipes member 2 twice. It returns with
 /// each version, under a leader of the opposite one.
 async fn assert_wiped_members_rejoin(first: Version, other: Version) {
     let versions = Versions::new();
-    (0..3).for_each(|member| versions.choose(member, first));
-    let mut cluster = Cluster::of(3).as_processes().autopilot().start().await;
+    let mut cluster = versions.start(Cluster::of(3).as_processes().autopilot(), first).await;
     let quota = Quota { prefix: "limited/".into(), key_count_max: Some(1), ..Quota::default() };
     eventually("the quota", async || cluster.client().set_quota(quota.clone()).await).await;
     eventually("a put", async || cluster.endpoint(0).put("limited/a", "1").await).await;

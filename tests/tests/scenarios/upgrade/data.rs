@@ -71,9 +71,8 @@ fn log_summary(cluster: &Cluster, member: usize) -> Summary {
 /// Makes member 2 miss writes that the others have purged. Then it runs `receiver`, and they run `sender`.
 async fn assert_snapshot_arrives(sender: Version, receiver: Version) {
     let versions = Versions::new();
-    (0..3).for_each(|member| versions.choose(member, Version::New));
     let cluster = Cluster::of(3).as_processes().flags(["--snapshot-catchup-entries=1"]);
-    let mut cluster = cluster.start().await;
+    let mut cluster = versions.start(cluster, Version::New).await;
     write_round(&cluster.endpoint(0), 1).await;
     cluster.stop(2).await;
     let last_received = log_summary(&cluster, 2).last;

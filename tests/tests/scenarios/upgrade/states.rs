@@ -37,8 +37,8 @@ fn builder(has_autopilot: bool) -> ClusterBuilder {
     if has_autopilot { builder.autopilot() } else { builder }
 }
 
-async fn start_with_key(has_autopilot: bool) -> Cluster {
-    let cluster = builder(has_autopilot).start().await;
+async fn start_with_key(versions: &Versions, version: Version, has_autopilot: bool) -> Cluster {
+    let cluster = versions.start(builder(has_autopilot), version).await;
     eventually("a put", async || cluster.endpoint(0).put("key", "value").await).await;
     cluster.wait_synced().await;
     cluster
@@ -71,7 +71,7 @@ impl Case {
     async fn run(&self, versions: &Versions, way: [Version; 3]) {
         (0..3).for_each(|member| versions.choose(member, way[0]));
         let mut cluster = match self.has_key {
-            true => start_with_key(self.has_autopilot).await,
+            true => start_with_key(versions, way[0], self.has_autopilot).await,
             false => builder(self.has_autopilot).prepare(),
         };
         (0..3).filter(|_| self.has_key).for_each(|member| cluster.kill(member));
@@ -153,8 +153,7 @@ async fn a_member_without_data_keeps_its_id_in_either_version() {
 async fn a_forced_member_forces_once_in_either_version() {
     let versions = Versions::new();
     for way in WAYS {
-        (0..3).for_each(|member| versions.choose(member, way[0]));
-        let mut cluster = start_with_key(true).await;
+        let mut cluster = start_with_key(&versions, way[0], true).await;
         cluster.kill(0);
         cluster.wipe(1);
         cluster.wipe(2);
@@ -182,8 +181,7 @@ async fn a_forced_member_forces_once_in_either_version() {
 #[ignore = "needs the released version: make upgrade"]
 async fn a_member_that_remembers_a_split_brain_is_rolled_back() {
     let versions = Versions::new();
-    (0..3).for_each(|member| versions.choose(member, Version::New));
-    let mut cluster = start_with_key(false).await;
+    let mut cluster = start_with_key(&versions, Version::New, false).await;
     cluster.kill(0);
     cluster.launch_with(0, &["--force-new-cluster"]);
     let record = cluster.data_dir(1).join("member/lifecycle");

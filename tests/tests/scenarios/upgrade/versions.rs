@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use kvorum_machine::cluster_version::first_version;
-use kvorum_tests::Cluster;
+use kvorum_tests::{Cluster, ClusterBuilder};
 
 /// A version of the server.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -54,6 +54,19 @@ impl Versions {
         assert!(output.status.success(), "{output:?}");
         let report: serde_json::Value = serde_json::from_slice(&output.stdout).expect("it is JSON");
         report["state"].as_str().expect("it has a state").to_owned()
+    }
+
+    /// Starts three members that run `version`. The release bootstraps them, because it cannot join a cluster that began on
+    /// the current version.
+    pub async fn start(&self, builder: ClusterBuilder, version: Version) -> Cluster {
+        (0..3).for_each(|member| self.choose(member, Version::Old));
+        let mut cluster = builder.start().await;
+        for member in (0..3).filter(|_| version == Version::New) {
+            cluster.stop(member).await;
+            self.choose(member, version);
+            cluster.restart(member).await;
+        }
+        cluster
     }
 
     /// Chooses the version for a member's next start.
