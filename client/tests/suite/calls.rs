@@ -60,7 +60,8 @@ async fn only_a_read_is_sent_again_when_its_connection_breaks() {
 #[tokio::test]
 async fn each_backup_of_a_client_comes_from_the_first_endpoint() {
     let start = || Server::start(|_, _| one(&SnapshotResponse::default()));
-    let (first, second) = (start().await, start().await);
+    let first = start().await;
+    let second = start().await;
     let client = client(&[&first, &second]);
     for _ in 0..2 {
         assert_eq!(client.snapshot().await.unwrap().endpoint(), first.endpoint());

@@ -26,7 +26,8 @@ pub fn kills_during(disk: &FaultyDisk, work: impl FnOnce()) -> Vec<(FaultyDisk, 
 pub fn crashes_during(disk: &FaultyDisk, work: impl FnOnce()) -> Vec<(FaultyDisk, String)> {
     let mut crashes = Vec::new();
     for ((killed, context), seed) in kills_during(disk, work).into_iter().zip(0..) {
-        let (emptied, torn) = (killed.fork(), killed.fork());
+        let emptied = killed.fork();
+        let torn = killed.fork();
         emptied.power_loss_taking_all();
         torn.power_loss(seed);
         crashes.push((emptied, format!("{context}, nothing unsynced is left")));

@@ -99,7 +99,8 @@ impl Fixture {
         purged: Option<u64>,
         files: &[kvorum_machine::SnapshotFile],
     ) -> Result<Fixture, OpenError> {
-        let (shared, extent) = (Arc::new(disk.clone()), LogExtent { purged });
+        let shared = Arc::new(disk.clone());
+        let extent = LogExtent { purged };
         let opened =
             kvorum_machine::open_or_import(shared, &member_dir(), options.clone(), extent, files)?;
         let Opened { machine, maintainer, checkpoints, origin, refused } = opened;

@@ -23,7 +23,8 @@ pub fn add_file(disk: &FaultyDisk, index: u64, snapshot: &[u8]) -> SnapshotFile 
 }
 
 fn pinned_disk(version: &str, index: u64) -> (FaultyDisk, [SnapshotFile; 1]) {
-    let (disk, name) = (FaultyDisk::new(), format!("checkpoint_v{version}.ckpt"));
+    let disk = FaultyDisk::new();
+    let name = format!("checkpoint_v{version}.ckpt");
     let file = add_file(&disk, index, &std::fs::read(pinned_path(&name)).unwrap());
     (disk, [file])
 }
@@ -133,7 +134,8 @@ fn an_import_takes_at_most_an_eighth_more_space_than_its_file() {
         large.put(&key, &key.repeat(2)).unwrap();
     }
     let index = large.checkpoint().unwrap().position.index;
-    let (disk, snapshot) = (FaultyDisk::new(), large.snapshot());
+    let disk = FaultyDisk::new();
+    let snapshot = large.snapshot();
     let offered = [add_file(&disk, index, &snapshot)];
     let file_bytes = snapshot.len() as u64;
     disk.set_capacity(Some(used_bytes(&disk) + file_bytes + file_bytes / 8));
@@ -143,7 +145,8 @@ fn an_import_takes_at_most_an_eighth_more_space_than_its_file() {
 
 #[test]
 fn a_corrupt_file_gives_way_to_the_older_one_or_nothing_is_changed() {
-    let (scene, disk) = (Scene::new(30), FaultyDisk::new());
+    let scene = Scene::new(30);
+    let disk = FaultyDisk::new();
     let add = |index: u64| add_file(&disk, index, &scene.member(index as usize + 1).snapshot());
     let offered = [19, 29].map(add);
     // The corruption is found only when the segments are nearly complete.

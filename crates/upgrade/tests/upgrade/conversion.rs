@@ -107,7 +107,8 @@ fn a_conversion_loses_nothing_whenever_the_power_fails() {
             let killed = directory.copy();
             killed.halt_after(change_count);
             let is_complete = directory.start(&killed).is_ok();
-            let (emptied, torn) = (killed.fork(), killed.fork());
+            let emptied = killed.fork();
+            let torn = killed.fork();
             emptied.power_loss_taking_all();
             torn.power_loss(change_count);
             killed.clear_faults();
